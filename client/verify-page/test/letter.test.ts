@@ -224,6 +224,13 @@ test("names a text past a limit", () => {
   ]);
 });
 
+test("remarks on a text after others that use up the recipient's limit", () => {
+  const blankEpilogue = nested("mixed", "\r\nA") + " ".repeat(300_000);
+  const unknownEncoding = `Content-Transfer-Encoding: x-other\r\n\r\n${"x".repeat(300_000)}`;
+  for (const filler of [blankEpilogue, unknownEncoding, `\r\n${"x".repeat(9_000_000)}`])
+    assert.equal(outlines(nested("mixed", filler, "\r\nend")).pop(), "(long) end");
+});
+
 test("no mutation loses a word silently", () => {
   const mail = nested("mixed", nested("alternative", "\r\nFIRST", part("text/html", "SECOND")), "\r\nTHIRD");
   for (const [name, bytes] of mutations(binary(mail), 5000)) {

@@ -30,7 +30,7 @@ const MIME_NOTICE_WORDS = new Set(
   your dies eine im ist mehrteilige nachricht au ceci est un`.split(/\s+/),
 );
 const MAX_MIME_NOTICE = 256;
-/** With more pictures from `data:` URLs, the recipient's page lists no further file. */
+/** With more pictures from `data:` URLs, the recipient's page lists no further one. */
 const MAX_PICTURES = 2000;
 const TNEF_SIGNATURE = "789f3e22";
 const ENCODED_BLOCK = /^(begin [0-7]{3,6} |-----BEGIN PGP MESSAGE-----)/m;
@@ -82,6 +82,8 @@ class LetterReader {
   private parts = 0;
   private sourceBytes = 0;
   private characters = 0;
+  /** The recipient's page also counts the texts that are blank, or only named here. */
+  private recipientBytes = 0;
 
   read(mail: Bytes): Letter {
     // A byte order mark, after which not all programs find a header, or the separator line of an mbox file.
@@ -161,6 +163,7 @@ class LetterReader {
       if (section.attachment === undefined) this.addAlternative(decoded ?? entity.body, mediaType);
       return;
     }
+    if (isText) this.recipientBytes += (decoded ?? entity.body).length;
     if (decoded && isText) {
       if (name !== undefined) section.remarks.push("file");
       this.readText(decoded, type, section);
@@ -176,6 +179,7 @@ class LetterReader {
 
   /** Text before the first part or after the last. */
   private addStrayText(bytes: Bytes, { boundaries, isOtherAlternative }: Position): void {
+    if (!isOtherAlternative) this.recipientBytes += bytes.length;
     if (isBlank(bytes)) return;
     this.letter.isAmbiguous ||= hasBoundary(ascii(bytes), boundaries);
     if (isOtherAlternative) {
@@ -209,7 +213,7 @@ class LetterReader {
     this.characters += text.length;
     const { remarks } = section;
     if (isHtml) remarks.push("html");
-    if (this.sourceBytes > RECIPIENT_PAGE_BYTES) remarks.push("long");
+    if (this.recipientBytes > RECIPIENT_PAGE_BYTES) remarks.push("long");
     if (isGuess) remarks.push("charset");
     if (isHtml) {
       // The recipient's page drops NUL before parsing, which can end a comment. Browsers don't.

@@ -13,7 +13,7 @@ use super::{
 use crate::mail_viewer::Texts;
 use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
 
-/// How many bytes are shown of a plain text, of an HTML text without its pictures, and of all texts together.
+/// How many bytes are shown of a plain text, of an HTML text without its pictures, and of all texts of a [`Budget`].
 const MAX_PLAIN_BYTES: usize = 256 << 10;
 const MAX_HTML_BYTES: usize = 512 << 10;
 const MAX_TEXT_BYTES: usize = 2 << 20;
@@ -35,10 +35,10 @@ pub(super) fn build_structure(
         structure: MailStructure { heading: DisplayedHeaders::of(mail), ..MailStructure::default() },
         texts,
         charset: mail.charset(),
-        remaining_text_bytes: MAX_TEXT_BYTES,
+        own_budget: Budget::FULL,
+        enclosed_budget: Budget::FULL,
         container_count: 0,
         unpacked_bytes: 0,
-        next_file_key: 0,
     };
     walk.visit_entity(
         mail,
@@ -80,10 +80,22 @@ struct MimeWalker<'a> {
     texts: &'a dyn Texts,
     /// The likely charset of raw 8-bit file names.
     charset: Option<String>,
-    remaining_text_bytes: usize,
+    /// For what the exhibit shows too. Content that a court does not see must not use it up.
+    own_budget: Budget,
+    /// For calendars, and the content of containers.
+    enclosed_budget: Budget,
     container_count: usize,
     unpacked_bytes: u64,
-    next_file_key: usize,
+}
+
+/// How much more is shown and listed.
+struct Budget {
+    text_bytes: usize,
+    files: usize,
+}
+
+impl Budget {
+    const FULL: Self = Self { text_bytes: MAX_TEXT_BYTES, files: MAX_FILES };
 }
 
 /// What a part inherits from those around it.
@@ -263,8 +275,8 @@ impl MimeWalker<'_> {
                 self.add_download(part, context)
             }
             "message/rfc822" | "message/global" => self.visit_forwarded(part, is_shown, context),
-            _ if is_shown_in_place && self.next_file_key < MAX_FILES && is_picture(&part.magic_bytes()?) => {
-                self.structure.body_blocks.push(BodyBlock::Picture(self.next_file_key));
+            _ if is_shown_in_place && self.can_list(&part, context) && is_picture(&part.magic_bytes()?) => {
+                self.structure.body_blocks.push(BodyBlock::Picture(self.structure.files.len()));
                 self.add_download(Part { role: AttachmentRole::Attached, ..part }, context)
             }
             _ => self.visit_file(part, charset.as_deref(), context),
@@ -292,10 +304,12 @@ impl MimeWalker<'_> {
     }
 
     fn add_download(&mut self, part: Part, context: Context) -> io::Result<()> {
-        self.next_file_key += 1;
-        if self.next_file_key > MAX_FILES {
+        if !self.can_list(&part, context) {
             self.record_omission(OmittedContent::Truncated);
             return Ok(());
+        }
+        if let Some(budget) = self.file_budget(&part, context) {
+            budget.files -= 1;
         }
         let head = part.magic_bytes()?;
         let name = part.name.as_deref().and_then(attachment_names::safe);
@@ -305,7 +319,7 @@ impl MimeWalker<'_> {
             media_type: attachment_names::media_type(&part.media_type).to_owned(),
             role: part.role,
             origin: part.origin,
-            key: self.next_file_key - 1,
+            key: self.structure.files.len(),
             message_index: context.message_index,
             urls: part.urls,
             picture_type: attachment_names::sniff_media_type(&head).filter(|_| is_picture(&head)),
@@ -327,9 +341,9 @@ impl MimeWalker<'_> {
         if context.mode == DisplayMode::OtherAlternative {
             return Ok(());
         }
-        let extracted =
-            plain_text::extract_uuencoded(content, MAX_PLAIN_BYTES.min(self.remaining_text_bytes))?;
-        self.spend_text_budget(extracted.text.len(), extracted.is_truncated);
+        let limit = MAX_PLAIN_BYTES.min(self.budget(context).text_bytes);
+        let extracted = plain_text::extract_uuencoded(content, limit)?;
+        self.spend_text_budget(extracted.text.len(), extracted.is_truncated, context);
         let mut text = charset::decode(&extracted.text, charset).replace('\0', "");
         if let Some(delete_space) = flowed_delsp {
             text = flowed::unflow(&text, delete_space);
@@ -361,12 +375,9 @@ impl MimeWalker<'_> {
         let picture_count = files
             .filter(|file| file.origin == Origin::DataUrl && file.message_index == message_index)
             .count();
-        let extracted = data_urls::extract_pictures(
-            content,
-            MAX_HTML_BYTES.min(self.remaining_text_bytes),
-            picture_count,
-        )?;
-        self.spend_text_budget(extracted.html.len(), extracted.is_truncated);
+        let limit = MAX_HTML_BYTES.min(self.budget(context).text_bytes);
+        let extracted = data_urls::extract_pictures(content, limit, picture_count)?;
+        self.spend_text_budget(extracted.html.len(), extracted.is_truncated, context);
         let source = charset::decode_html(&extracted.html, charset).replace('\0', "");
         self.structure.body_blocks.push(BodyBlock::Html { source, message_index });
         for data_urls::Picture { url, media_type, base64 } in extracted.pictures {
@@ -387,11 +398,14 @@ impl MimeWalker<'_> {
 
     fn add_calendar_events(&mut self, part: &Part, charset: Option<&str>) -> io::Result<()> {
         let mut bytes = Vec::new();
-        let limit = MAX_PLAIN_BYTES.min(self.remaining_text_bytes);
+        let limit = MAX_PLAIN_BYTES.min(self.enclosed_budget.text_bytes);
         TransferDecoder::new(part.content.clone(), part.encoding)
             .take(limit as u64)
             .read_to_end(&mut bytes)?;
-        self.spend_text_budget(bytes.len(), bytes.len() == limit);
+        self.enclosed_budget.text_bytes -= bytes.len();
+        if bytes.len() == limit {
+            self.record_omission(OmittedContent::Truncated);
+        }
         for event in calendar::events(&bytes, charset, MAX_EVENTS + 1) {
             // Many clients send an invitation both as an alternative and as an attachment.
             if self.structure.events.contains(&event) {
@@ -405,8 +419,26 @@ impl MimeWalker<'_> {
         Ok(())
     }
 
-    fn spend_text_budget(&mut self, bytes: usize, is_truncated: bool) {
-        self.remaining_text_bytes = self.remaining_text_bytes.saturating_sub(bytes);
+    fn budget(&mut self, context: Context) -> &mut Budget {
+        if context.depth == 0 { &mut self.own_budget } else { &mut self.enclosed_budget }
+    }
+
+    /// `None` for the mail's own parts, whose number the MIME parser limits.
+    fn file_budget(&mut self, part: &Part, context: Context) -> Option<&mut Budget> {
+        match part.origin {
+            Origin::MimePart => None,
+            Origin::DataUrl => Some(self.budget(context)),
+            Origin::Container => Some(&mut self.enclosed_budget),
+        }
+    }
+
+    fn can_list(&mut self, part: &Part, context: Context) -> bool {
+        self.file_budget(part, context).is_none_or(|budget| budget.files > 0)
+    }
+
+    fn spend_text_budget(&mut self, bytes: usize, is_truncated: bool, context: Context) {
+        let budget = self.budget(context);
+        budget.text_bytes = budget.text_bytes.saturating_sub(bytes);
         if is_truncated {
             self.record_omission(OmittedContent::Truncated);
         }

@@ -150,7 +150,7 @@ impl MimeWalker<'_> {
                 Some((rtf, is_complete)) => {
                     let converted = rtf::to_html(&rtf, MAX_HTML_BYTES);
                     self.unpacked_bytes += rtf.len() as u64;
-                    self.spend_text_budget(0, converted.is_truncated || !is_complete);
+                    self.spend_text_budget(0, converted.is_truncated || !is_complete, context);
                     self.add_html(
                         &compressed.append_to_file(converted.html.as_bytes())?,
                         Some("utf-8"),

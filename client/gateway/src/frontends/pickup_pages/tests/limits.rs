@@ -19,6 +19,31 @@ async fn many_long_texts_are_cut() {
     assert_eq!(opened.omissions(), [page_text("cut")]);
 }
 
+/// The exhibit shows the letter with its picture, and only names the parts before it.
+#[tokio::test]
+async fn enclosed_content_does_not_crowd_out_the_letter() {
+    let pickup = PickupGateway::new().await;
+    let text = "A line of text.\r\n".repeat(16_000);
+    let forwarded = |inner: String| part("message/rfc822", &inner);
+    let pictures = part("text/html", &"<a title=data:a/b;base64,AAAA></a>".repeat(200));
+    let letter = [
+        part("text/html", "The lease ends.<img src=cid:a>"),
+        base64_part("image/gif\r\nContent-ID: <a>", GIF),
+    ];
+    for filler in [
+        forwarded(part("text/plain", &text)),
+        part("text/calendar", &text),
+        forwarded(pictures.clone()),
+        pictures,
+    ] {
+        let parts = [vec![filler; 11], letter.to_vec()].concat();
+        let delivery = pickup.deliver(multipart("mixed", &parts)).await;
+        let page = pickup.accept(&delivery).await.get(&format!("/m/{}/mail", delivery.link)).await;
+        assert!(page.text().contains("The lease ends.<img src=\"data:image/gif"), "{:.80}", parts[0]);
+        assert!(page.text().contains(page_text("cut")));
+    }
+}
+
 #[tokio::test]
 async fn data_urls_do_not_count_as_text() {
     let (picture, pickup) = (picture(1 << 20), PickupGateway::new().await);
