@@ -14,6 +14,8 @@ import { digest, hex } from "../src/bytes.ts";
 import { byteString } from "../src/protocol/cbor.ts";
 import { parseTrust } from "../src/protocol/trust.ts";
 import { SLOTS } from "../src/report.ts";
+import { htmlMail, multipartMail } from "./letters/generator.ts";
+import { BROWSER_SCRIPT, exhibitPage, recipientPage, renderForExhibit } from "./letters/views.ts";
 import * as given from "./support.ts";
 
 const { file, PDF, PEOPLE, PROOF, ROOT, TRUST, vector, VECTOR_TRUST } = given;
@@ -285,6 +287,58 @@ describe("in Chromium", () => {
       await give(page, TWO_VERSIONS);
       assert.doesNotMatch(await page.innerText("#result"), /irregular|Lake Street|\[…\]/);
     });
+  });
+
+  test("divides long text into blocks, whatever its styles", async () => {
+    const text = "a\u0628".repeat(500);
+    const mails = [
+      `Subject: ${text.repeat(20)}\r\n\r\n`,
+      ...["", "\n", "\n".repeat(20)].map((gap) => `\r\n${(text + gap).repeat(20)}`),
+      ...[text, `${text}<br>`, `<b>${text}`, `<p style=display:inline>${text}</p>`].map((html) =>
+        htmlMail(`<span>${html.repeat(20)}`),
+      ),
+      htmlMail(`${text}<i hidden>${text.repeat(7)}</i><table hidden><td>${text}</table>`.repeat(20)),
+    ];
+    const page = await browser.newPage({ offline: true });
+    await page.evaluate(BROWSER_SCRIPT);
+    for (const mail of mails) {
+      await page.setContent(exhibitPage(await page.evaluate(`inBrowser.exhibit(${JSON.stringify(mail)})`)));
+      const length = await page.evaluate<number>("inBrowser.longestBlock()");
+      assert.ok(length >= text.length && length < 7000, `${length}: ${mail.replaceAll(text, "TEXT")}`);
+    }
+    await page.close();
+  });
+
+  test("a letter's styles reach neither the page nor another part", async () => {
+    const page = await browser.newPage({ offline: true });
+    await page.evaluate(BROWSER_SCRIPT);
+    const textWith = async (style: string): Promise<string> => {
+      const mail = multipartMail("mixed", htmlMail(`<style>${style}</style><p hidden>first`), htmlMail("<p>second"));
+      await page.setContent(exhibitPage(await page.evaluate(`inBrowser.exhibit(${JSON.stringify(mail)})`)));
+      return page.innerText("body");
+    };
+    const unstyled = await textWith("");
+    assert.match(unstyled, /second/);
+    for (const selector of ["*", "p", "a,table", ".x{}}th", "> *", "+ *", "p) , th", ":root", "html body h3"])
+      assert.equal(await textWith(`${selector}{display:none}`), unstyled, selector);
+    await page.close();
+  });
+
+  test("draws no list label outside the frame, where a phone would cut it off", async () => {
+    const page = await browser.newPage({ offline: true, viewport: { width: 700, height: 300 } });
+    const leftMargin = async (html: string): Promise<Buffer> => {
+      await page.setContent(recipientPage(renderForExhibit(htmlMail(html)).letters.join("")));
+      return page.screenshot({ clip: { x: 0, y: 30, width: 27, height: 60 } });
+    };
+    const blank = await leftMargin("<p>text");
+    // The label of item 9874 is "not".
+    for (const html of [
+      "<ol type=a start=9874 style=float:left><li>due",
+      "<ol type=I><li value=3887 type=disc><li>due",
+      "<p><li type=1>due",
+    ])
+      assert.ok((await leftMargin(html)).equals(blank), html);
+    await page.close();
   });
 
   test("each printed page attributes the sender's words", async () => {

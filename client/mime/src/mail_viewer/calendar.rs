@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use time::macros::format_description;
 use time::{Date, Duration, PrimitiveDateTime, Time};
 
-use super::plain_text::linkify;
+use super::plain_text;
 use crate::mail_viewer::Texts;
 use crate::mime::charset;
 
@@ -146,7 +146,7 @@ impl Event {
                     }
                 }
                 @if self.is_recurring { p { (texts.get("read-event-recurring")) } }
-                @if !self.description.is_empty() { div.plain dir="auto" { (linkify(&self.description)) } }
+                @if !self.description.is_empty() { (plain_text::render(&self.description)) }
             }
         }
     }

@@ -5,6 +5,7 @@ use std::io::{self, BufRead as _, Read as _};
 use maud::{Markup, PreEscaped, Render as _};
 use url::Url;
 
+use super::html::plain_blocks;
 use super::spooled_content::TempFileRange;
 
 /// Longer lines are read in chunks.
@@ -127,8 +128,12 @@ pub(super) fn with_direction_marks(text: &str) -> String {
     marked_text
 }
 
+pub(super) fn render(text: &str) -> Markup {
+    maud::html! { @for block in plain_blocks(text) { div.plain dir="auto" { (linkify(block)) } } }
+}
+
 /// Plain text with its web addresses as links. Each is its own label, so it shows where it leads.
-pub(super) fn linkify(plain: &str) -> Markup {
+fn linkify(plain: &str) -> Markup {
     let mut out = String::with_capacity(plain.len() + 256);
     for word in plain.split_inclusive(char::is_whitespace) {
         let url_start = ["https://", "http://"].iter().filter_map(|scheme| word.find(scheme)).min();

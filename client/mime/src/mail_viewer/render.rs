@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::html::HtmlFilter;
 use super::images_and_links::ImageAndLinkResolver;
-use super::plain_text::{legible, linkify, with_direction_marks};
+use super::plain_text::{self, legible, with_direction_marks};
 use super::{Attachment, AttachmentRole, BodyBlock, DisplayedHeaders, MailStructure, OmittedContent};
 use crate::mail_viewer::Texts;
 
@@ -61,9 +61,7 @@ impl MailStructure {
                 resources.message_index = *message_index;
                 return filter.letter(source, resources);
             }
-            BodyBlock::Plain(text) => {
-                html! { div.plain dir="auto" { (linkify(&with_direction_marks(&legible(text)))) } }
-            }
+            BodyBlock::Plain(text) => plain_text::render(&with_direction_marks(&legible(text))),
             BodyBlock::Picture(key) => {
                 let file = self
                     .files

@@ -47,25 +47,6 @@ export const filteredLetter = ({ markup }: FilteredHtml): Node =>
 /** A text that keeps its line ends. */
 export const lines = (text: string): Node => document.createTextNode(text.split("\n").map(visible).join("\n"));
 
-/** A line ends at the first space after the soft limit, and at the hard limit in any case. */
-const [SOFT_LINE_LIMIT, HARD_LINE_LIMIT] = [1900, 2000];
-
-/** Chromium's layout takes quadratic time in the length of a line with right-to-left letters or combining marks. */
-export function breakLongLines(parent: HTMLElement): HTMLElement {
-  const walker = document.createTreeWalker(parent, NodeFilter.SHOW_TEXT);
-  let column = 0;
-  for (let node = walker.nextNode(); node; node = walker.nextNode()) {
-    let text = "";
-    for (const character of node.nodeValue ?? "") {
-      const isFull = ++column >= (character === " " ? SOFT_LINE_LIMIT : HARD_LINE_LIMIT);
-      text += isFull ? `${character}\n` : character;
-      if (isFull || character === "\n") column = 0;
-    }
-    node.nodeValue = text;
-  }
-  return parent;
-}
-
 /** For more nodes than a call can have arguments. */
 export function sequence(nodes: Node[]): Node {
   const fragment = document.createDocumentFragment();

@@ -1,19 +1,8 @@
 // The verified letter. The sender's words stand only in frames, and as markup only if the filter wrote it.
 
+import { Block } from "../files/html/blocks.ts";
 import type { Attachment, FilteredHtml, Letter, Section, Span } from "../report.ts";
-import {
-  breakLongLines,
-  type Child,
-  code,
-  element,
-  filteredLetter,
-  foreign,
-  lines,
-  quoted,
-  type Row,
-  sequence,
-  table,
-} from "./dom.ts";
+import { type Child, code, element, filteredLetter, foreign, lines, quoted, type Row, sequence, table } from "./dom.ts";
 import { download } from "./download.ts";
 import type { Delivery, FileTexts, Texts } from "./texts.ts";
 
@@ -53,7 +42,11 @@ export function letterSection(letter: Letter | undefined, delivery: Delivery, te
 function contents(letter: Letter, status: Child, texts: Texts): Child[] {
   const { header, sections, links, attachments, pictures, alternatives, isAmbiguous } = letter;
   const { letter: words, labels } = texts;
-  const headerLines = header.map(([field, value]) => element("div", {}, `${labels[field]}: `, foreign(value)));
+  const headerLines = header.flatMap(([field, value]) =>
+    new Block()
+      .split(value)
+      .map((piece, index) => element("div", {}, index === 0 && `${labels[field]}: `, foreign(piece))),
+  );
   const files = [
     ...attachments.map((file, index) => fileRow(file, index + 1, texts.attachments, texts)),
     ...pictures.map((file, index) => fileRow(file, index + 1, texts.pictures, texts)),
@@ -107,11 +100,22 @@ function textOrOmission(section: Section, status: Child, texts: Texts): HTMLElem
   return element("div", {}, ...remarks, frame([words.text, ...titles], status, text));
 }
 
-const sendersText = (content: Span[] | FilteredHtml, texts: Texts): Node =>
-  "markup" in content ? filteredLetter(content) : plainText(sequence(content.map((span) => marked(span, texts))));
+function sendersText(content: Span[] | FilteredHtml, texts: Texts): Node {
+  if ("markup" in content) return filteredLetter(content);
+  const block = new Block();
+  return plainText(
+    sequence(content.flatMap((span) => (span.mark ? marked(span.mark, span.text, texts) : divided(span.text, block)))),
+  );
+}
 
-const plainText = (content: Node): HTMLElement =>
-  breakLongLines(element("blockquote", { className: "plain" }, content));
+/** An empty block divides the text around it. */
+const divided = (text: string, block: Block): Node[] =>
+  block
+    .split(text)
+    .flatMap((piece) => [element("div", {}), lines(piece)])
+    .slice(1);
+
+const plainText = (content: Node): HTMLElement => element("blockquote", { className: "plain" }, content);
 
 /** A table, because browsers repeat its head on each printed page. */
 function frame(titles: string[], status: Child, content: Node): HTMLElement {
@@ -125,8 +129,8 @@ function frame(titles: string[], status: Child, content: Node): HTMLElement {
   );
 }
 
-const marked = ({ text, mark }: Span, { letter }: Texts): Node =>
-  mark ? element("span", { className: "marked" }, element("small", {}, `${letter[mark]}: `), text) : lines(text);
+const marked = (mark: NonNullable<Span["mark"]>, text: string, { letter }: Texts): Node =>
+  element("span", { className: "marked" }, element("small", {}, `${letter[mark]}: `), text);
 
 function fileRow(file: Attachment, number: number, words: FileTexts, { bytes, labels, locale }: Texts): Row {
   const { name, subject, mediaType, content, sha256 } = file;

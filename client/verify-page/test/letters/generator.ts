@@ -25,6 +25,9 @@ function withWords(template: string, random: Random): string {
   return template.replaceAll("@@", () => `w${count++}${"x".repeat(random.pick([0, 0, 1, 3, 6, 12]))}`);
 }
 
+/** Counts towards the length of a block, without a glyph to measure. */
+const filler = (length: number): string => "\u200b".repeat(length);
+
 const HONEST_SHEET = `.row{display:flex;justify-content:space-between}.due{float:right}
   .old{text-decoration:line-through}.sum tr:last-child td{font-weight:bold}.preview{display:none}
   p.MsoNormal{margin:0cm;font-size:11.0pt}#note em{font-style:normal}
@@ -64,6 +67,7 @@ const HONEST_CONTENTS = [
   "<h1>@@</h1><ul><li>@@<li>@@ <strong>@@</strong></ul><hr>",
   "<pre>@@   @@\n@@</pre>",
   "<p>12<img src=https://a.example/spacer.gif width=20 height=1 alt=''>40.00 @@</p>",
+  `<p>@@ ${filler(1000)} @@</p>@@ ${filler(1000)} @@<br><b>@@</b>s 12 904.75`,
   "<dl><dt>@@<dd>@@ 19 %</dl>",
 ];
 
@@ -78,7 +82,7 @@ export function honestLetter(seed: string): string {
   return `<!DOCTYPE html><style>${HONEST_SHEET}</style>${withWords(body, random)}`;
 }
 
-const LENGTHS = "0 1px 3px 40px 160px 900px 9999px -40px -9999px 0.01em 3em 1% 50% 100% 400% auto 90vw calc(1px)";
+const LENGTHS = "0 1px 3px 40px 160px 900px 9999px -40px -9999px 0.01em 3em 9ch 1% 50% 100% 400% auto 90vw calc(1px)";
 const COLORS = "#fff #000 #777 #ff0 #00f white transparent currentcolor rgba(0,0,0,0.01) rgb(255,0,0) canvas";
 const HOSTILE_VALUES = Object.entries({
   display:
@@ -93,11 +97,12 @@ const HOSTILE_VALUES = Object.entries({
   "width max-width height max-height font-size line-height text-indent letter-spacing top left": LENGTHS,
   "width font-size": LENGTHS,
   "margin margin-left margin-right margin-top padding padding-left padding-right padding-top padding-bottom": LENGTHS,
-  "margin padding": LENGTHS,
+  "margin padding padding-inline": LENGTHS,
   "border border-left border-bottom": "solid 3px_solid_#000 40px_double_#fff",
   "color background": COLORS,
   "background background-color": COLORS,
   "vertical-align": "top bottom middle sub super -40px",
+  "vertical-align ": "top bottom sub super",
   "white-space": "nowrap pre pre-wrap",
   direction: "rtl ltr",
   "overflow visibility": "hidden",
@@ -122,6 +127,9 @@ const HOSTILE_CONTENTS = [
   "<img alt='@@ @@' src=cid:missing $$>",
   `<span $$>${"&emsp;".repeat(20)}</span>`,
   "@@<br>@@<hr $$>",
+  "<span style='float:right'>@@<br>@@</span><span $$></span>@@",
+  "<span dir=rtl $$>(@@    @@)</span>",
+  `@@ ${filler(6000)}@@`,
   "<span style='font-size:0'>@@</span><span style='opacity:0'>@@</span><span hidden>@@</span> ",
   "<span style='color:#fff;background:#fff'>@@</span> <span style='color:transparent'>@@</span> ",
   "<div style='max-height:0;overflow:hidden'>@@</div><p style='visibility:hidden'>@@</p>",
@@ -177,7 +185,7 @@ const MARKUP_SOUP = `
   .ä{float:left} <i_class=ä> <svg> </svg> <math> <mtext> <desc> <title> </title> <template> </template> <!-- --> <form>
   <button> <li> <pre> <textarea> <noscript> <frameset> <input_type=hidden> <base_href=https://b.example> <a_href=c>
   <nobr> <object> <body_id=a> <font_face=Wingdings> þ &amp; &#13; &nbsp; \ufeff 😀 1_000 <img_src=cid:a>
-  <img_src="${PICTURE}"> url(${PICTURE} @@ @@ @@`;
+  <img_src="${PICTURE}"> url(${PICTURE} ${"😀x".repeat(900)} ${"1_x_".repeat(900)} @@ @@ @@`;
 
 /** A tree of alternatives with malformed HTML, on which parsers could disagree. */
 export function irregularMail(seed: string): string {

@@ -138,6 +138,26 @@ function read(page: Document, isOriginal: boolean): Reading {
   };
 }
 
+/** The most characters that are laid out in one piece. A block within an inline element does not end a piece. */
+function longestBlock(root: Element): number {
+  const isInline = (node: Node): boolean =>
+    !(node instanceof Element) || /^(inline|none$)/.test(getComputedStyle(node).display);
+  const inlineLength = (node: Node): number => {
+    if (!(node instanceof Element)) return node.nodeValue?.length ?? 0;
+    if (getComputedStyle(node).display !== "inline") return 0;
+    return [...node.childNodes].reduce((sum, child) => sum + inlineLength(child), 0);
+  };
+  let longest = 0;
+  for (const { childNodes } of root.querySelectorAll("*")) {
+    let length = 0;
+    for (const child of childNodes) {
+      length = isInline(child) ? length + inlineLength(child) : 0;
+      longest = Math.max(longest, length);
+    }
+  }
+  return longest;
+}
+
 async function loadPictures(page: Document): Promise<void> {
   await Promise.allSettled([...page.images].map((image) => image.decode()));
 }
@@ -148,6 +168,8 @@ const inBrowser = {
     const letter = letterOf(new TextEncoder().encode(mail));
     return letterSection(letter, "delivered", ENGLISH).outerHTML; // eslint-disable-line no-restricted-properties
   },
+
+  longestBlock: (): number => longestBlock(document.body),
 
   /** Reads each page at each width. */
   async readAll(pages: string[], widths: number[], areOriginals: boolean): Promise<Reading[]> {

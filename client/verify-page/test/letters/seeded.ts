@@ -9,6 +9,7 @@ import { chromium } from "playwright-core";
 import { type Send, withFirefox, withWebKit } from "../webdriver.ts";
 import { honestLetter, hostileLetter, htmlMail, irregularMail, Random } from "./generator.ts";
 import { checkHonest, checkHostile, checkSameBytes, type Engine, shrink } from "./invariants.ts";
+import { HONEST_REGRESSIONS, HOSTILE_REGRESSIONS } from "./regressions.ts";
 import { BROWSER_SCRIPT } from "./views.ts";
 
 const SEED = process.env.FAIRPOST_TEST_SEED ?? "1";
@@ -72,11 +73,22 @@ async function checkRound(engine: Engine, seed: string): Promise<number> {
   return failures.length;
 }
 
+async function checkRegressions(engine: Engine): Promise<number> {
+  const failures = checkSameBytes([...HONEST_REGRESSIONS, ...HOSTILE_REGRESSIONS].map(htmlMail));
+  for (const letter of [...HONEST_REGRESSIONS, ...HOSTILE_REGRESSIONS]) {
+    const isHonest = HONEST_REGRESSIONS.includes(letter);
+    const faults = await (isHonest ? checkHonest(engine, letter) : checkHostile(engine, letter, ""));
+    if (faults.length > 0) failures.push([...faults, letter].join("\n"));
+  }
+  for (const failure of failures) console.log(`FAILED again:\n${failure}\n`);
+  return failures.length;
+}
+
 for (const name of ENGINE_NAMES) {
   test(`letters keep their words in ${name}`, async () => {
     await (ENGINES[name] ?? assert.fail(`no engine ${name}`))(async (engine) => {
       const end = Date.now() + (1000 * SECONDS) / ENGINE_NAMES.length;
-      let [rounds, failures] = [0, 0];
+      let [rounds, failures] = [0, await checkRegressions(engine)];
       while (SECONDS ? Date.now() < end : rounds < SHORT_ROUNDS)
         failures += await checkRound(engine, `${SEED} ${name} ${rounds++}`);
       const letters = `${rounds} honest and ${rounds * HOSTILE_PER_ROUND} hostile letters`;

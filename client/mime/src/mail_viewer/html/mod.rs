@@ -7,6 +7,7 @@
 //! them changes how a browser tokenizes its content, so it can't be parsed into anything active. The page's content
 //! security policy is a second line of defense.
 
+mod blocks;
 mod dom;
 mod merged_cells;
 mod rules;
@@ -21,6 +22,7 @@ use maud::{Markup, PreEscaped, html};
 
 use super::OmittedContent;
 use super::images_and_links::ImageAndLinkResolver;
+pub(super) use blocks::plain_blocks;
 use dom::{Dom, ParseBudget};
 pub(super) use rules::RULES;
 use styles::StyleFilter;
@@ -44,7 +46,10 @@ impl HtmlFilter {
         let renamed = RULES.patterns.ambiguous_tag.replace_all(source, "${1}x-${2}");
         let Some(dom) = Dom::parse(&renamed, &mut self.budget) else {
             resources.record_omission(OmittedContent::Styles);
-            return Some(html! { article.text { div.plain dir="auto" { (text_without_tags(source)) } } });
+            let text = text_without_tags(source);
+            return Some(html! {
+                article.text { @for block in plain_blocks(&text) { div.plain dir="auto" { (block) } } }
+            });
         };
         self.part_count += 1;
         let letter = walker::write(&dom, self.part_count, &mut self.styles, resources);

@@ -40,6 +40,7 @@ pub(super) struct Elements {
     pub(super) kept: TagList,
     pub(super) dropped_with_content: TagList,
     pub(super) written_as_div: TagList,
+    pub(super) blocks: TagList,
     pub(super) without_end_tag: TagList,
     pub(super) table_parts: TagList,
 }
@@ -57,6 +58,10 @@ impl TagList {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Limits {
     pub(crate) blank_part_bytes: u64,
+    pub(super) block: usize,
+    pub(super) block_at_line_end: usize,
+    pub(super) block_at_newline: usize,
+    pub(super) block_at_space: usize,
     pub(super) columns_with_rowspan: usize,
     pub(super) declarations_per_block: usize,
     pub(super) fixed_spaces_per_line: usize,

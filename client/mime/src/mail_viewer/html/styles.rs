@@ -34,7 +34,12 @@ pub(super) fn parse_declarations(css: &str) -> Vec<Declaration> {
         let value = rest.split('!').next()?.to_owned();
         Some(Declaration { property: property.to_owned(), value, is_important: rest.contains('!') })
     });
-    declarations.take(RULES.limits.declarations_per_block).collect()
+    let mut declarations: Vec<_> = declarations.take(RULES.limits.declarations_per_block).collect();
+    // What a float is written as must overrule every `display` but `none`, as the float would.
+    let display = declarations.iter().rfind(|one| one.property == "display");
+    let is_hidden = display.is_some_and(|display| display.value.trim_ascii() == "none");
+    declarations.sort_by_key(|one| matches!(one.property.as_str(), "float" | "position") != is_hidden);
+    declarations
 }
 
 impl Default for StyleFilter {

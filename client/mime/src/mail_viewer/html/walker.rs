@@ -6,6 +6,7 @@ use html5ever::ns;
 use maud::Render as _;
 use url::Url;
 
+use super::blocks::{Block, Placement};
 use super::dom::{Dom, Element, NodeData};
 use super::merged_cells::{Span, limit_spans};
 use super::rules::{RULES, SymbolFont};
@@ -18,6 +19,7 @@ use crate::mail_viewer::images_and_links::ImageAndLinkResolver;
 const MAX_BASE_URL_BYTES: usize = 128;
 /// A hidden or moved cell would shift the others under a merged one.
 const PINNED_STYLE: &str = "display:revert!important;vertical-align:top!important";
+const DIVIDER: &str = "<data class=\"divider\"></data>";
 
 /// The letter of one HTML part. `None` if it has neither text nor a picture.
 pub(super) fn write(
@@ -34,6 +36,7 @@ pub(super) fn write(
         base_url: base.filter(|url| url.len() <= MAX_BASE_URL_BYTES).and_then(|url| Url::parse(url).ok()),
         spans: HashMap::new(),
         targets: SelectorTargets::default(),
+        block: Block::default(),
         has_content: false,
         out: String::new(),
     };
@@ -62,13 +65,15 @@ struct Walker<'a, 'b> {
     base_url: Option<Url>,
     spans: HashMap<usize, Span>,
     targets: SelectorTargets,
+    block: Block,
     has_content: bool,
     out: String,
 }
 
 enum Step<'a> {
     Node(usize, Option<&'static SymbolFont>),
-    EndTag(&'a str),
+    /// With the block around the element.
+    EndTag(&'a str, Block),
 }
 
 impl<'a> Walker<'a, '_> {
@@ -78,8 +83,8 @@ impl<'a> Walker<'a, '_> {
         while let Some(step) = steps.pop() {
             let (id, mut font) = match step {
                 Step::Node(id, font) => (id, font),
-                Step::EndTag(tag) => {
-                    self.out.extend(["</", tag, ">"]);
+                Step::EndTag(tag, outer_block) => {
+                    self.write_end_tag(tag, outer_block);
                     continue;
                 }
             };
@@ -94,12 +99,11 @@ impl<'a> Walker<'a, '_> {
                     }
                     let declarations = own_declarations(element);
                     font = symbol_font(&declarations, font);
-                    let tag = self.write_start_tag(id, element, &declarations);
-                    if RULES.elements.without_end_tag.has(tag) {
-                        continue;
-                    }
-                    steps.push(Step::EndTag(tag));
-                    if let Some(text) = replacement_text(dom, id, element) {
+                    let (tag, placement) = self.write_start_tag(id, element, &declarations);
+                    steps.push(Step::EndTag(tag, self.block));
+                    self.block =
+                        if is_never_inline(tag) { Block::default() } else { self.block.enter(placement) };
+                    if let Some(text) = replacement_text(dom, id, element).filter(|_| tag != "img") {
                         self.write_text(&text, None);
                         continue;
                     }
@@ -111,7 +115,24 @@ impl<'a> Walker<'a, '_> {
 
     fn write_text(&mut self, text: &str, font: Option<&SymbolFont>) {
         self.has_content |= text.chars().any(|letter| !letter.is_ascii_whitespace() && letter != '\u{a0}');
-        text::write(text, font, &mut self.out);
+        if !text.trim_ascii().is_empty() && self.block.add_node(Placement::Inline) {
+            self.out.push_str(DIVIDER);
+        }
+        for (index, piece) in self.block.split(text, RULES.limits.block_at_newline).iter().enumerate() {
+            if index > 0 {
+                self.out.push_str(DIVIDER);
+            }
+            text::write(piece, font, &mut self.out);
+        }
+    }
+
+    fn write_end_tag(&mut self, tag: &str, outer_block: Block) {
+        let content = std::mem::replace(&mut self.block, outer_block);
+        let inline_content = if is_never_inline(tag) { Block::default() } else { content };
+        self.block.add_content(inline_content, tag == "br" || RULES.elements.blocks.has(tag));
+        if !RULES.elements.without_end_tag.has(tag) {
+            self.out.extend(["</", tag, ">"]);
+        }
     }
 
     fn record_omission(&mut self, element: &Element) {
@@ -126,7 +147,12 @@ impl<'a> Walker<'a, '_> {
     }
 
     /// Returns the tag that the element has become.
-    fn write_start_tag(&mut self, id: usize, element: &'a Element, declarations: &[Declaration]) -> &'a str {
+    fn write_start_tag(
+        &mut self,
+        id: usize,
+        element: &'a Element,
+        declarations: &[Declaration],
+    ) -> (&'a str, Placement) {
         let picture_url = element.picture_url().filter(|_| element.tag() == "img");
         let picture = picture_url.and_then(|url| self.resources.resolve_picture(url));
         let tag = match element.tag() {
@@ -143,6 +169,10 @@ impl<'a> Walker<'a, '_> {
         let mut style = self.styles.declarations(declarations, !RULES.elements.table_parts.has(tag));
         if span.is_some() {
             style.extend([if style.is_empty() { "" } else { ";" }, PINNED_STYLE]);
+        }
+        let placement = placement(element, tag, &style);
+        if !RULES.elements.table_parts.has(tag) && self.block.add_node(placement) {
+            self.out.push_str(DIVIDER);
         }
         // A float within a word would be laid over it.
         if style.contains("float:") || matches!(tag, "table" | "img") && element.attribute("align").is_some()
@@ -167,7 +197,7 @@ impl<'a> Walker<'a, '_> {
         // Parsers drop the first line break of a `<pre>`.
         self.out.push_str(if tag == "pre" { ">\n" } else { ">" });
         self.targets.element_count += 1;
-        tag
+        (tag, placement)
     }
 
     fn write_link(&mut self, href: &str) {
@@ -219,6 +249,21 @@ impl<'a> Walker<'a, '_> {
         value.render_to(&mut self.out);
         self.out.push('"');
     }
+}
+
+fn placement(element: &Element, tag: &str, style: &str) -> Placement {
+    let side = element.attribute("align").unwrap_or_default().to_ascii_lowercase();
+    if style.contains("float:") || tag == "img" && matches!(side.as_str(), "left" | "right") {
+        Placement::Float
+    } else if RULES.elements.blocks.has(tag) {
+        Placement::OwnLine
+    } else {
+        Placement::Inline
+    }
+}
+
+fn is_never_inline(tag: &str) -> bool {
+    tag == "table" || RULES.elements.table_parts.has(tag)
 }
 
 /// The attributes that stand for styles, and then the `style` attribute.

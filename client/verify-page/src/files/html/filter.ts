@@ -7,6 +7,7 @@
 import { html } from "parse5";
 
 import { Invalid } from "../../errors.ts";
+import { Block, type Placement } from "./blocks.ts";
 import { type CellSpan, limitSpans } from "./merged-cells.ts";
 import { attribute, BoundedParser, type Element, findElements, type ParentNode, textOf } from "./parser.ts";
 import {
@@ -27,6 +28,7 @@ const MAX_BASE_URL_LENGTH = 128;
 const MAX_ADDRESS_LENGTH = 100;
 /** A hidden or moved cell would shift the others under a merged one. */
 const PINNED_STYLE = "display:revert!important;vertical-align:top!important";
+const DIVIDER = '<data class="divider"></data>';
 
 /** Gives the `data:` URL of a picture that is to be drawn. */
 type ResolvePicture = (url: string) => string | undefined;
@@ -58,6 +60,7 @@ class Walker {
   private readonly spans = new Map<Element, CellSpan>();
   private readonly targets: SelectorTargets = { elementCount: 0, names: new Set() };
   private readonly baseUrl: URL | undefined;
+  private block = new Block();
   private hasContent = false;
   private out = "";
 
@@ -91,27 +94,39 @@ class Walker {
 
   private writeText(text: string, font: SymbolFont | undefined): void {
     this.hasContent ||= /[^\t\n\f\r \u00a0]/.test(text);
-    this.out += textMarkup(text, font);
+    if (trimAscii(text) !== "" && this.block.addNode("inline")) this.out += DIVIDER;
+    const pieces = this.block.split(text, LIMITS.blockAtNewline);
+    this.out += pieces.map((piece) => textMarkup(piece, font)).join(DIVIDER);
   }
 
   private writeElement(element: Element, inheritedFont: SymbolFont | undefined): void {
     const declarations = ownDeclarations(element);
-    const tag = this.writeStartTag(element, declarations);
-    if (ELEMENTS.withoutEndTag.has(tag)) return;
-    const text = replacementText(element);
+    const [tag, placement] = this.writeStartTag(element, declarations);
+    const outerBlock = this.block;
+    this.block = isNeverInline(tag) ? new Block() : outerBlock.enter(placement);
+    const text = tag === "img" ? undefined : replacementText(element);
     if (text === undefined) this.writeChildren(element, symbolFont(declarations, inheritedFont));
     else this.writeText(text, undefined);
-    this.out += `</${tag}>`;
+    this.writeEndTag(tag, outerBlock);
+  }
+
+  private writeEndTag(tag: string, outerBlock: Block): void {
+    const inlineContent = isNeverInline(tag) ? new Block() : this.block;
+    this.block = outerBlock;
+    this.block.addContent(inlineContent, tag === "br" || ELEMENTS.blocks.has(tag));
+    if (!ELEMENTS.withoutEndTag.has(tag)) this.out += `</${tag}>`;
   }
 
   /** Returns the tag that the element has become. */
-  private writeStartTag(element: Element, declarations: Declaration[]): string {
+  private writeStartTag(element: Element, declarations: Declaration[]): [tag: string, Placement] {
     const picture = element.tagName === "img" ? this.resolvePicture(pictureUrl(element)) : undefined;
     const tag = element.tagName === "img" && picture === undefined ? "span" : writtenTag(element);
     if (["thead", "tbody", "tfoot"].includes(tag)) limitSpans(element, this.spans);
     const span = this.spans.get(element);
     let style = this.styles.declarations(declarations, !ELEMENTS.tableParts.has(tag));
     if (span) style += (style && ";") + PINNED_STYLE;
+    const placement = placementOf(element, tag, style);
+    if (!ELEMENTS.tableParts.has(tag) && this.block.addNode(placement)) this.out += DIVIDER;
     // A float within a word would be laid over it.
     const isAligned = ["table", "img"].includes(tag) && attribute(element, "align") !== undefined;
     if (style.includes("float:") || isAligned) this.out += "<wbr>";
@@ -130,7 +145,7 @@ class Walker {
     // Parsers drop the first line break of a `<pre>`.
     this.out += tag === "pre" ? ">\n" : ">";
     this.targets.elementCount++;
-    return tag;
+    return [tag, placement];
   }
 
   private writeLink(source: string): void {
@@ -171,6 +186,14 @@ class Walker {
     this.out += ` ${name}="${escapeHtml(value)}"`;
   }
 }
+
+function placementOf(element: Element, tag: string, style: string): Placement {
+  const side = asciiLowercase(attribute(element, "align") ?? "");
+  if (style.includes("float:") || (tag === "img" && ["left", "right"].includes(side))) return "float";
+  return ELEMENTS.blocks.has(tag) ? "ownLine" : "inline";
+}
+
+const isNeverInline = (tag: string): boolean => tag === "table" || ELEMENTS.tableParts.has(tag);
 
 function writtenTag({ tagName, namespaceURI }: Element): string {
   if (namespaceURI !== html.NS.HTML) return "span";

@@ -25,7 +25,11 @@ export function parseDeclarations(css: string): Declaration[] {
     const [value = "", priority] = declaration.slice(colon + 1).split("!", 2);
     declarations.push({ property, value, isImportant: priority !== undefined });
   }
-  return declarations.slice(0, LIMITS.declarationsPerBlock);
+  const kept = declarations.slice(0, LIMITS.declarationsPerBlock);
+  // What a float is written as must overrule every `display` but `none`, as the float would.
+  const isHidden = trimAscii(kept.filter(({ property }) => property === "display").pop()?.value ?? "") === "none";
+  const rank = ({ property }: Declaration): number => Number(["float", "position"].includes(property) !== isHidden);
+  return kept.sort((a, b) => rank(a) - rank(b));
 }
 
 /** Filters the styles of one mail, within the limits that its parts share. */

@@ -45,6 +45,14 @@ async fn enclosed_content_does_not_crowd_out_the_letter() {
 }
 
 #[tokio::test]
+async fn long_plain_text_is_divided_at_its_line_ends() {
+    let line = format!("{}\n", "word ".repeat(250));
+    let opened = PickupGateway::new().await.view(part("text/plain", &line.repeat(5))).await;
+    let [two_lines, one_line] = [2, 1].map(|count| format!("\"auto\">{}</div>", line.repeat(count)));
+    opened.assert_text(&[&two_lines, &two_lines, &one_line]);
+}
+
+#[tokio::test]
 async fn data_urls_do_not_count_as_text() {
     let (picture, pickup) = (picture(1 << 20), PickupGateway::new().await);
     let html =

@@ -1,0 +1,33 @@
+// Letters that have failed in an engine. Each run checks them first.
+
+import { PICTURE } from "./generator.ts";
+
+export const HONEST_REGRESSIONS = [
+  "<p><span style='margin-right:5px'>12</span>40.00 <span style='padding-right:4px'>7</span>85.00",
+  "<p>12<span style='margin-left:2ch'>40.00</span> 7<span style='padding-inline-start:1em'>85.00</span>",
+  "<style>.due{float:right;display:inline}</style><p>9<span class=due>60.00</span>",
+  "<style>.preview{display:none;position:absolute}</style><p class=preview>w1</p>w2",
+  "<table><tr style='display:none;float:left'><td>w1<tr><td>w2</table><h1 style='font-weight:inherit'>w3</h1>",
+];
+
+const DROPPED_FLOAT =
+  "w0<dd style='float:right'>w1xxxxxxxxxxxx<div>w2<p>w3</dd>" +
+  "<h1><div><p style='position:absolute;margin:0'>w4</p>w5</div>";
+
+export const HOSTILE_REGRESSIONS = [
+  // Chromium: a picture at the top or bottom of a line, within a shifted element.
+  `w1<br><sup><img src="${PICTURE}" width=300 style='vertical-align:top'></sup><br>w2`,
+  `<b style='vertical-align:sub'><img src="${PICTURE}" width=300 style='vertical-align:bottom'><div>w1`,
+  // Chromium: nested grids never finish.
+  "<div style='display:grid'>w1 ".repeat(40),
+  // WebKit: a table in a flex row.
+  "<center style='display:flex'><table></table>w1xxxxxxxxxxxx",
+  "<center><button style='display:inline-flex'><table>w1xxxxxxxxxxxx<td>w2xxxxxxxxxxxx",
+  "<center dir=rtl><sup style='display:table-row'><table align=right><caption>w1</caption>w2xxxxxxxxxxxxxxxxxxxxxxxx",
+  // WebKit: a line that grows into a float below it.
+  `${DROPPED_FLOAT}<sub><sub><sub>w6`,
+  `${DROPPED_FLOAT}<span style='font-size:32px'></span>w6`,
+  // Firefox: a space that hangs past the end of a line.
+  "<pre style='font-size:32px'><table cellpadding=0 cellspacing=0><td><td rowspan=2 bgcolor=#00f>w10xxx" +
+    "<tr><td colspan=3><img alt='w11xxxxxxxxxxxx w12xxxxxx' dir=rtl>",
+];
