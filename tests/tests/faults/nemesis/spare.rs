@@ -31,6 +31,11 @@ pub(super) async fn check(
     // This client keeps its connections through the fault, as a gateway does.
     let client = testbed.cluster.client(0)?;
     exchange(testbed, &client).await?;
+    let victim = match fault {
+        // No leader follows the present one.
+        HiddenFault::LostLogs => Target::Node(find_node(testbed, victim).await?),
+        _ => victim,
+    };
     inject(testbed, fault).await?;
     sleep(duration).await;
 
