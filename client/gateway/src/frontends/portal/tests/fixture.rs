@@ -263,6 +263,8 @@ impl Browser {
                 headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
             let (parts, body) =
                 self.router.clone().oneshot(request.body(body).unwrap()).await.unwrap().into_parts();
+            // A refresh with a URL only clears the cache, and leaves the page as it is.
+            let reloads = parts.headers.get("refresh").is_some_and(|value| !value.as_bytes().contains(&b';'));
             parts
                 .headers
                 .get_all("set-cookie")
@@ -270,7 +272,7 @@ impl Browser {
                 .for_each(|cookie| self.set_cookie(cookie.to_str().unwrap()));
             if let Some(location) = parts.headers.get("location") {
                 path = location.to_str().unwrap().to_owned();
-            } else if parts.headers.contains_key("refresh") {
+            } else if reloads {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             } else {
                 let bytes = to_bytes(body, usize::MAX).await.unwrap().to_vec();
