@@ -208,7 +208,7 @@ test("names a text past a limit", () => {
     [(size) => "<p>".repeat(size), 49_000, 50_001],
     [(size) => "<p>x".repeat(size), 24_000, 50_000],
     [(size) => "<div>".repeat(200) + "<br>".repeat(size), 14_000, 21_000],
-    [(size) => `<!--${" ".repeat(size)}-->`, 10_000, 17_000],
+    [(size) => `<!--${"x    ".repeat(size)}-->`, 10_000, 17_000],
     [(size) => `<p ${attributes(size)}>`, 64, 65],
     [(size) => `<p><b title=${"x".repeat(100_000)}>${"<p>x".repeat(size)}`, 30, 50],
   ];

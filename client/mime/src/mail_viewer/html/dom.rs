@@ -84,6 +84,15 @@ impl Element {
     }
 }
 
+/// The bytes after which an attribute can start. Indentation counts once.
+fn count_separators(html: &str) -> usize {
+    let pairs = html.bytes().zip(html.bytes().skip(1));
+    pairs
+        .filter(|(byte, next)| !(byte.is_ascii_whitespace() && next.is_ascii_whitespace()))
+        .filter(|(byte, _)| matches!(byte, 0..=b' ' | b'/' | b'"' | b'\''))
+        .count()
+}
+
 impl Dom {
     /// None if the document exceeds a limit.
     pub(super) fn parse(mut html: &str, budget: &mut ParseBudget) -> Option<Self> {
@@ -106,8 +115,7 @@ impl Dom {
                 .unwrap_or((html, ""));
             parser.process(chunk.into());
             let sink = &parser.tokenizer.sink.sink;
-            let separators =
-                chunk.bytes().filter(|byte| matches!(byte, 0..=b' ' | b'/' | b'"' | b'\'')).count();
+            let separators = count_separators(chunk);
             let earlier_separators =
                 sink.attribute_separator_count.replace(sink.attribute_separator_count.get() + separators);
             *budget = sink.budget.get();

@@ -25,6 +25,9 @@ const [MAX_ATTRIBUTE_BYTES, BYTES_PER_ATTRIBUTE] = [4_000_000, 40];
 /** The gateway takes separators for attributes if a whole chunk of bytes gives no node. */
 const [MAX_ATTRIBUTE_COMPARISONS, CHUNK_BYTES] = [2 ** 27, 1028];
 
+/** The characters after which an attribute can start. Indentation counts once. */
+const separatorsOf = (html: string): string => html.replace(/[\t\n\f\r ]+/g, " ").replace(/[!#-&(-.0-\uffff]+/g, "");
+
 export class BoundedParser {
   private nodes = 0;
   private totalDepth = 0;
@@ -37,7 +40,7 @@ export class BoundedParser {
     const countSeparators = (): void => {
       const skipped = source.slice(lastNodeOffset, parser.tokenizer.preprocessor.offset);
       lastNodeOffset += skipped.length;
-      const separators = 4 * skipped.length < CHUNK_BYTES ? 0 : skipped.replace(/[!#-&(-.0-\uffff]+/g, "").length;
+      const separators = 4 * skipped.length < CHUNK_BYTES ? 0 : separatorsOf(skipped).length;
       this.attributeComparisons += (CHUNK_BYTES + separators) * separators;
       ensure(this.attributeComparisons < MAX_ATTRIBUTE_COMPARISONS, "too long tags or comments");
     };
