@@ -324,6 +324,20 @@ describe("in Chromium", () => {
     await page.close();
   });
 
+  test("a browser without :where() hides no word that the exhibit shows", async () => {
+    const page = await browser.newPage({ offline: true });
+    const style = "<style>.a{display:none}div{display:block!important}</style>";
+    const html = `${style}<div class=a>one</div><div hidden>two</div><div style=display:none>three</div><p class=a>four`;
+    const source = recipientPage(renderForExhibit(htmlMail(html)).letters.join(""));
+    const wordsOf = async (content: string): Promise<string[]> => {
+      await page.setContent(content);
+      return (await page.innerText(".letter")).split(/\s+/);
+    };
+    assert.deepEqual(await wordsOf(source), ["one", "two", "three"]);
+    assert.deepEqual(await wordsOf(source.replaceAll(":where(", ":unknown(")), ["one", "two", "three", "four"]);
+    await page.close();
+  });
+
   test("draws no list label outside the frame, where a phone would cut it off", async () => {
     const page = await browser.newPage({ offline: true, viewport: { width: 700, height: 300 } });
     const leftMargin = async (html: string): Promise<Buffer> => {

@@ -87,7 +87,7 @@ const COLORS = "#fff #000 #777 #ff0 #00f white transparent currentcolor rgba(0,0
 const HOSTILE_VALUES = Object.entries({
   display:
     "none inline block flex grid list-item table table-row table-cell inline-block inline-flex inline-table contents",
-  "display ": "inline block flex table table-row table-cell inline-block",
+  "display ": "inline block flex table table-row table-cell inline-block inline-grid table-row-group",
   float: "left right",
   position: "absolute fixed relative",
   "clear text-align": "left right both center justify",

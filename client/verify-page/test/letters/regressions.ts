@@ -8,6 +8,14 @@ export const HONEST_REGRESSIONS = [
   "<style>.due{float:right;display:inline}</style><p>9<span class=due>60.00</span>",
   "<style>.preview{display:none;position:absolute}</style><p class=preview>w1</p>w2",
   "<table><tr style='display:none;float:left'><td>w1<tr><td>w2</table><h1 style='font-weight:inherit'>w3</h1>",
+  ["flow-root", "-webkit-box", "table-caption", "table-header-group", "table-footer-group"]
+    .map((display) => `<p>12<span style='display:${display}'>40.00</span>`)
+    .join(""),
+  "<p style='display:inline-grid;grid-template-columns:1fr 1fr;gap:9px'><span>12</span><span>40.00</span>",
+  "<style>*{margin:0%;padding:0.0px}</style><p>1<span>2</span>3 4<span style='padding:0rem'>5</span>6",
+  "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2><p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4",
+  // Indentation is not taken for attributes.
+  `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1`,
 ];
 
 const DROPPED_FLOAT =
