@@ -85,6 +85,8 @@ export async function checkHonest(engine: Engine, html: string): Promise<string[
       added: without(words, original.words),
       illegible: faults,
       "not printed": printout === undefined ? [] : without(shown, tokens(printout)),
+      // The PDF has such a line on both pages.
+      "cut by a page break": without(tokens(printout ?? ""), shown).filter((word) => /^w\d+x*$/.test(word)),
       printed: printout?.match(/BUTTON|Save image/g) ?? [],
     };
     return Object.entries(differences).flatMap(([kind, all]) =>

@@ -2,6 +2,9 @@
 
 import { PICTURE } from "./generator.ts";
 
+/** More than two pages. */
+const CLAUSES = Array.from({ length: 70 }, (_, index) => `<p style=font-size:23px;margin:0>w${index}</p>`).join("");
+
 export const HONEST_REGRESSIONS = [
   "<p><span style='margin-right:5px'>12</span>40.00 <span style='padding-right:4px'>7</span>85.00",
   "<p>12<span style='margin-left:2ch'>40.00</span> 7<span style='padding-inline-start:1em'>85.00</span>",
@@ -16,6 +19,12 @@ export const HONEST_REGRESSIONS = [
   "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2><p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4",
   // Indentation is not taken for attributes.
   `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1`,
+  // On paper, a box within a line cannot continue on the next page.
+  `<div style=display:inline-block>${CLAUSES}</div><div>end</div>`,
+  `<style>.column{float:left}</style><div class=column>${CLAUSES}</div>`,
+  `<table align=left width=100%><td>${CLAUSES}</table>`,
+  `<div style=display:inline-flex><div>${CLAUSES}</div></div>`,
+  `<span style=padding:4px>${CLAUSES}</span>`,
 ];
 
 const DROPPED_FLOAT =
