@@ -326,8 +326,9 @@ describe("in Chromium", () => {
 
   test("a browser without :where() hides no word that the exhibit shows", async () => {
     const page = await browser.newPage({ offline: true });
-    const style = "<style>.a{display:none}div{display:block!important}</style>";
-    const html = `${style}<div class=a>one</div><div hidden>two</div><div style=display:none>three</div><p class=a>four`;
+    const html =
+      "<style>.a{display:none}div{display:block!important}</style>" +
+      "<div class=a>one</div><div hidden>two</div><div style=display:none>three</div><p class=a>four";
     const source = recipientPage(renderForExhibit(htmlMail(html)).letters.join(""));
     const wordsOf = async (content: string): Promise<string[]> => {
       await page.setContent(content);
