@@ -49,7 +49,7 @@ pub enum Classification {
     Delayed(String),
     /// Reported as failed, although a filter only holds the mail. Holds its reason.
     Held(String),
-    /// Delivered, relayed or expanded, or a disposition notification.
+    /// Delivered, relayed or expanded, or a disposition notification or spam complaint (RFC 5965).
     Success,
     /// An out-of-office notice, or another reply by a person or a program.
     AutoReply,
@@ -69,6 +69,9 @@ enum Outcome {
 pub fn classify(mail: &[u8], recipient: &str) -> Classification {
     let recipient = address::normalize(recipient);
     let parts = ReportParts::split(mail);
+    if parts.report_type.as_deref() == Some(bounce_parts::FEEDBACK_REPORT) {
+        return Classification::Success;
+    }
     let sender_kind = SenderKind::of(&parts, &recipient);
     if sender_kind == SenderKind::Correspondent {
         return Classification::AutoReply;
@@ -80,7 +83,6 @@ pub fn classify(mail: &[u8], recipient: &str) -> Classification {
             return Classification::Unknown;
         }
         Some(bounce_parts::DISPOSITION_NOTIFICATION) => return Classification::Success,
-        Some(bounce_parts::FEEDBACK_REPORT) => return Classification::Unknown,
         _ if sender_kind == SenderKind::Uncertain => return Classification::Unknown,
         _ => {}
     }

@@ -267,7 +267,12 @@ fn replies_about_bounces_are_no_failures() {
 fn other_report_types_are_no_failures() {
     let of_type = |kind| failure_of(BEN).replace("delivery-status", kind);
     assert_eq!(report(&of_type("disposition-notification")), Classification::Success);
-    assert_eq!(report(&of_type("feedback-report")), Classification::Unknown);
+    assert_eq!(report(&of_type("feedback-report")), Classification::Success);
+    let complaint = "From: abuse@example.net\nSubject: FW: Certified mail\n\
+                     Content-Type: multipart/report; report-type=feedback-report; boundary=X\n\n\
+                     --X\n\nThis is an email abuse report.\n\
+                     --X\nContent-Type: message/feedback-report\n\nFeedback-Type: abuse\n--X--\n";
+    assert_eq!(report(complaint), Classification::Success);
     let rejected =
         of_type("disposition-notification").replace("About your mail", "It was automatically rejected");
     assert_eq!(report(&rejected), Classification::Unknown);
