@@ -563,6 +563,10 @@ impl VerdictReport {
     }
 
     fn table(&self, supporting_evidence: &SupportingEvidenceReport) -> String {
+        // The steps are about the sealed mail, which only an acceptance opens.
+        let is_shown_by_opening = self.valid
+            && supporting_evidence.has_valid_opening()
+            && self.finding.as_ref().is_some_and(|finding| finding.content == "none");
         let steps: Vec<(&str, String)> = self
             .steps
             .iter()
@@ -570,6 +574,9 @@ impl VerdictReport {
                 // That step checks the quorum certificate, which readers would take for the PDF.
                 let label = if step.name == "certificate" { "votes" } else { step.name };
                 match step.detail.as_str() {
+                    _ if label == "opening" && is_shown_by_opening => {
+                        (label, "passed: the sender's opening has the mail that the sender signed".to_owned())
+                    }
                     "" => (label, step.result.to_owned()),
                     detail => (label, format!("{}: {detail}", step.result)),
                 }

@@ -66,6 +66,17 @@ async fn opening_verifies_against_every_proof() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_summary_says_that_the_opening_proves_the_content() {
+    let posted = PostedMail::new().await;
+    posted.write("proof", &posted.proof(Verdict::Expired).to_bytes());
+    posted.write("opening", &posted.opening);
+    let proved = posted.fairpost("verify --opening opening proof").expect(0);
+    assert_has(&proved, &["passed: the sender's opening has", "shown by the sender's opening"]);
+    assert_has(&posted.fairpost("verify proof").expect(0), &["nothing to open"]);
+    assert!(!proved.contains("nothing to open"), "{proved}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn wrong_openings_are_rejected() {
     let posted = PostedMail::new().await;
     let (other, proof) = (posted.another().await, posted.proof(Verdict::Expired));
