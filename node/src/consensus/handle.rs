@@ -254,7 +254,7 @@ impl RaftHandle {
         let skew = self.0.options.agreement.skew;
         let leader = self.leader().map(|leader| leader.id);
         if leader == Some(self.id()) {
-            return self.cannot_lead_reason().map(|reason| reason.to_string());
+            return clocks.cannot_lead_reason(None).map(|reason| reason.to_string());
         }
         let name = |member| self.0.vote_tracker.name(member);
         if let Some(offsets) = clocks.offsets_if_local_clock_wrong() {

@@ -243,19 +243,26 @@ impl ReadinessMonitor {
             ),
             Some(_) => None,
         };
+        let clock_problem = consensus.clock_problem();
+        let step_down_reason = || {
+            let reason =
+                consensus.cannot_lead_reason().filter(|_| consensus.is_leader() && clock_problem.is_none());
+            reason.map(|reason| reason.to_string())
+        };
+        let leader_problem = leader_problem.map(str::to_owned).or_else(step_down_reason);
         // In order of importance: the first failure becomes the reason.
         let checks = [
             ("raft", raft_problem),
             ("drain", drain.reason()),
             ("recovery", consensus.recovering().or_else(|| self.own.hand_over.awaits_start())),
-            ("leader", leader_problem.map(str::to_owned)),
+            ("leader", leader_problem),
             ("share", witness.cannot_sign_reason()),
-            ("clock", consensus.clock_problem()),
+            ("clock", clock_problem),
             ("disk", disk_problem),
             ("elections", consensus.barred()),
         ];
         let needs_no_log = !is_removed && !awaits_first_leader && self.can_drive_direct_rounds();
-        // A leader's clock check also has its other reasons for stepping down.
+        // A leader's clock check also fails for a log entry from the future.
         let is_about_log = |name| {
             ["leader", "elections"].contains(&name)
                 || name == "clock" && consensus.is_leader() && !consensus.is_clock_wrong()

@@ -173,6 +173,8 @@ async fn walk_through_states() {
     assert_eq!(browser.take_console_messages().await, Vec::<String>::new());
     cluster.kill(0).unwrap();
     browser.wait_for_text(&["This server does not answer. This page shows its last known state."]).await;
+    let title = browser.run_script("return document.title").await;
+    assert!(title.as_str().unwrap().starts_with("No answer · "), "{title}");
     browser.save_screenshot("stale").await;
 }
 

@@ -47,6 +47,7 @@ async fn leadership_goes_to_the_named_successor() {
 async fn a_leader_that_declines_leadership_transfers_it() {
     let (cluster, leader, term) = start_with_leader(4).await;
     cluster.handle(leader).decline_leadership(None);
+    assert_eq!(cluster.handle(leader).clock_problem(), None, "giving way is no fault of the clock");
     let next = cluster.leader(leader, Some(leader)).await.id;
     assert_eq!(cluster.handle(next).term(), term + 1);
     // A leader that shuts down transfers leadership too, and waits for the transfer.
@@ -85,6 +86,7 @@ async fn earlier_versions_elect_another_leader() {
     cluster.hub.faults.lock().first_release_nodes.extend(1..=4);
     let leader = cluster.leader(1, None).await.id;
     cluster.handle(leader).decline_leadership(None);
+    assert_eq!(cluster.handle(leader).clock_problem(), None, "giving way is no fault of the clock");
     cluster.leader(leader, Some(leader)).await;
     cluster.propose("after").await;
     cluster.stop().await;

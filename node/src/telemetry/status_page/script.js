@@ -25,7 +25,8 @@
 
   const look = async () => {
     clearTimeout(timer);
-    if (busy || document.hidden) return;
+    // A hidden tab still shows its title.
+    if (busy) return;
     busy = true;
     try {
       const answer = await fetch(location.pathname, { cache: "no-store", signal: AbortSignal.timeout(LIMIT) });
@@ -39,6 +40,8 @@
       stale.hidden = true;
     } catch {
       stale.hidden = false;
+      document.title = document.title.replace(/^[^·]*/, "No answer ");
+      document.querySelector("link[rel=icon]").href = "data:,";
     } finally {
       busy = false;
       timer = setTimeout(look, EVERY);

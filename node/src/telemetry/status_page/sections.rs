@@ -65,6 +65,12 @@ impl Display for Summary<'_> {
         });
         let (oldest, caption) = match &oldest {
             Some(oldest) => (oldest.as_str(), "longest wait for signatures"),
+            // Without a working log, a request is recorded nowhere while it waits.
+            None if report.is_without_log
+                || matches!(report.state, ClusterHealth::NoQuorum | ClusterHealth::Unreached) =>
+            {
+                ("unknown", "recipients may be waiting")
+            }
             None => ("none", "nothing is waiting"),
         };
         write_key_figure(f, "Oldest open", oldest, caption)?;

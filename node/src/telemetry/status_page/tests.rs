@@ -244,3 +244,12 @@ fn twenty_members_fit_into_fifty_kilobytes() {
     let page = page(Some(&large), "running", None);
     assert!(page.len() < 50_000, "{} bytes", page.len());
 }
+
+#[test]
+fn without_a_quorum_the_page_does_not_claim_that_nothing_waits() {
+    for (state, usable, is_known) in [(ClusterHealth::Degraded, 3, true), (ClusterHealth::NoQuorum, 2, false)]
+    {
+        let text = text(&page(Some(&report(state, usable, vec![])), "running", None));
+        assert_eq!([text.contains("nothing is waiting"), !text.contains("may be waiting")], [is_known; 2]);
+    }
+}
