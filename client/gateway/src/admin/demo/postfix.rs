@@ -137,6 +137,9 @@ fn prepare_directory(directory: &Path, ports: Ports) -> anyhow::Result<()> {
     let uid =
         line.and_then(|line| line.split(':').nth(1)?.parse().ok()).context("there is no user postfix")?;
     std::os::unix::fs::chown(directory.join("data"), Some(uid), None)?;
+    // After a kill, postsuper repairs the queue as that user, and fails unless it can log this.
+    let log = std::fs::File::options().create(true).append(true).open(directory.join("postfix.log"))?;
+    std::os::unix::fs::fchown(log, Some(uid), None)?;
     for (name, text) in [("main.cf", main_cf(directory, ports)), ("master.cf", master_cf(ports))] {
         std::fs::write(directory.join(name), text)?;
         set_mode(&directory.join(name), 0o644)?;
@@ -189,6 +192,24 @@ mod system {
 
     use super::super::{bind_free_port, create_login_secret, free_ports};
     use super::Postfix;
+
+    #[tokio::test]
+    #[ignore = "system, ci: needs Postfix"]
+    async fn postfix_starts_on_a_queue_that_needs_repair() {
+        let (directory, mailboxes) = (tempfile::tempdir().unwrap(), bind_free_port().await.unwrap());
+        let ports = free_ports(mailboxes.local_addr().unwrap()).await.unwrap().postfix;
+        let (secret, path) =
+            (create_login_secret(directory.path()).unwrap(), directory.path().join("postfix"));
+        drop(Postfix::start(&path, ports, &secret).await.unwrap());
+        // A log that postlogd has created belongs to root, and a killed cleanup leaves a file with a temporary name.
+        std::fs::File::options().create(true).append(true).open(path.join("postfix.log")).unwrap();
+        std::os::unix::fs::chown(path.join("postfix.log"), Some(0), None).unwrap();
+        let queue_file = path.join("queue/incoming/123456.789");
+        std::fs::write(&queue_file, "").unwrap();
+        std::fs::set_permissions(&queue_file, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
+        Postfix::start(&path, ports, &secret).await.unwrap();
+        assert!(std::fs::read_to_string(path.join("postfix.log")).unwrap().contains("postsuper"));
+    }
 
     #[tokio::test]
     #[ignore = "system, ci: needs Postfix"]
