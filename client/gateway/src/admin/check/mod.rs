@@ -14,6 +14,7 @@
 //! | `cluster_connectivity` | whether the clusters are reachable and trust the CAs, and this machine's clock agrees |
 //! | `confirmation` | whether confirmations by and for other providers can work |
 //! | `services` | texts and logos; whether a seal can be made; whether OpenID providers answer |
+//! | `start` | the other settings with which the gateway would not start |
 //! | `scanner` | whether the malware scanner finds a test file, and reports its limits |
 //! | `seal_lifetime` | whether today's seals last as long as the evidence is kept |
 //! | `ports` | whether the gateway is listening, or could; whether Postfix accepts what it sends |
@@ -36,6 +37,7 @@ mod public_urls;
 mod scanner;
 mod seal_lifetime;
 mod services;
+mod start;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -96,8 +98,9 @@ pub async fn run(options: &CheckOptions) -> Report {
             return Report::new(vec![check.failure(error, advice)]);
         }
     };
-    let mut findings = vec![check.ok("the configuration is valid")];
+    let mut findings = vec![check.ok("the file is readable, and all its keys are known")];
     findings.extend(files::check_files(&config).await);
+    findings.extend(start::check_start(&config, &findings));
     findings.extend(operator_id::check_operator_id(&config));
     findings.extend(bucket::check_bucket(&config, options.patience).await);
     findings.extend(cluster_connectivity::check_clusters(&config, options.patience).await);

@@ -56,7 +56,7 @@ pub(super) struct Webhook {
     /// Why the last delivery failed; null if it succeeded.
     #[schema(required, example = "The webhook endpoint answered 500 Internal Server Error.")]
     failure: Option<String>,
-    /// When it was disabled, because deliveries failed for three days or it answered 410; null if it is enabled.
+    /// When it was disabled, because it answered 410; null if it is enabled.
     #[schema(required, format = DateTime, example = "2026-03-07T10:00:00Z")]
     disabled: Option<String>,
     /// The secret with which events are signed. It is shown once, when the endpoint is created or its secret is rolled.
@@ -94,7 +94,7 @@ pub(super) struct WebhookList {
 /// Webhooks](https://www.standardwebhooks.com) specification says: verify them with one of its libraries and the
 /// `secret` in the answer, which is shown only once.
 ///
-/// Answer with 2xx within 20 seconds. Otherwise the event is retried with exponential backoff for three days. An event
+/// Answer with 2xx within 20 seconds. Otherwise the event is retried with exponential backoff for ten days. An event
 /// can arrive more than once, always with the same `webhook-id`, and events can arrive out of order.
 #[utoipa::path(post, path = "/v1/webhooks", operation_id = "add_webhook", tag = "Webhooks",
     params(("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key \

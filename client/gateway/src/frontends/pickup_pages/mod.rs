@@ -95,15 +95,7 @@ struct Pickup {
 impl Pickup {
     async fn new(gateway: Arc<Gateway>, backend: Box<dyn ClusterAndSmtpClient>) -> anyhow::Result<Arc<Self>> {
         let settings = gateway.config.pickup.clone().context("the configuration has no table [pickup]")?;
-        let (_, host_and_path) =
-            settings.url.split_once("://").context("pickup.url must begin with https:// or http://")?;
-        let base_path =
-            host_and_path.find('/').and_then(|path| host_and_path.get(path..)).unwrap_or_default();
-        let base_path = base_path.trim_end_matches('/').to_owned();
-        ensure!(
-            !base_path.contains(['{', '}', '*', '?', '#', '"', ';']),
-            "pickup.url has unsupported characters in its path"
-        );
+        let base_path = base_path(&settings)?;
         let providers_by_token_digest = confirmers::served_providers(&gateway.config)?;
         Ok(Arc::new(Self {
             gateway,
@@ -119,6 +111,18 @@ impl Pickup {
     fn is_https(&self) -> bool {
         self.settings.url.starts_with("https:")
     }
+}
+
+/// The path of `pickup.url`, without a trailing slash.
+pub(crate) fn base_path(settings: &Settings) -> anyhow::Result<String> {
+    let (_, host_and_path) =
+        settings.url.split_once("://").context("pickup.url must begin with https:// or http://")?;
+    let path = host_and_path.find('/').and_then(|path| host_and_path.get(path..)).unwrap_or_default();
+    ensure!(
+        !path.contains(['{', '}', '*', '?', '#', '"', ';']) && !path.contains("/:"),
+        "pickup.url has unsupported characters in its path"
+    );
+    Ok(path.trim_end_matches('/').to_owned())
 }
 
 fn router(pickup: Arc<Pickup>) -> Router {

@@ -37,9 +37,12 @@ impl IdentityIssuer {
         checked_domains: &CustomerDomains,
         now: Timestamp,
     ) -> anyhow::Result<()> {
+        let takes_mail = config.submission.is_some()
+            || config.api.is_some()
+            || config.portal.as_ref().is_some_and(|portal| portal.listen.is_some());
         // Skip a CA in an HSM: the gateway must start while that is down, and restarts with a wrong PIN would soon lock
         // it.
-        if user_certificate_ca::hsm_key(&self.ca_directory)?.is_some() {
+        if !takes_mail || user_certificate_ca::hsm_key(&self.ca_directory)?.is_some() {
             return Ok(());
         }
         for domain in config.customers.iter().filter(|domain| !checked_domains.has(domain)) {

@@ -75,6 +75,16 @@ enum RenewalNeed {
 )]
 pub struct CaRevokedError;
 
+fn identity_issuer(
+    config: &Config,
+    cipher: StorageCipher,
+    clusters: &ClusterPool,
+) -> anyhow::Result<IdentityIssuer> {
+    let max_mail_lifetime =
+        clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
+    Ok(IdentityIssuer::new(&config.authority, cipher, max_mail_lifetime.context("no cluster is configured")?))
+}
+
 impl Customers {
     /// Manages the identities in `store`, which `cipher` encrypts.
     ///
@@ -87,25 +97,24 @@ impl Customers {
         cipher: StorageCipher,
         clusters: Arc<ClusterPool>,
     ) -> anyhow::Result<Self> {
-        let max_mail_lifetime =
-            clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
-        let issuer = IdentityIssuer::new(
-            &config.authority,
-            cipher,
-            max_mail_lifetime.context("no cluster is configured")?,
-        );
+        let issuer = identity_issuer(config, cipher, &clusters)?;
         let (issuer, cache) = (Arc::new(issuer), Arc::new(Mutex::new(LruCache::new(CACHE_CAPACITY))));
         Self { domains: CustomerDomains::default(), store, clusters, issuer, cache }.with_domains_of(config)
     }
 
+    /// Fails for the settings for which [`Self::new`] does.
+    pub(crate) fn check_settings(
+        config: &Config,
+        cipher: StorageCipher,
+        clusters: &ClusterPool,
+    ) -> anyhow::Result<()> {
+        let issuer = identity_issuer(config, cipher, clusters)?;
+        issuer.check_can_certify_domains(config, &CustomerDomains::default(), fairpost::now())
+    }
+
     /// The same identities, for the customer domains in `config`.
     pub(crate) fn with_domains_of(&self, config: &Config) -> anyhow::Result<Self> {
-        if config.submission.is_some()
-            || config.api.is_some()
-            || config.portal.as_ref().is_some_and(|portal| portal.listen.is_some())
-        {
-            self.issuer.check_can_certify_domains(config, &self.domains, fairpost::now())?;
-        }
+        self.issuer.check_can_certify_domains(config, &self.domains, fairpost::now())?;
         Ok(Self { domains: config.customers.clone(), ..self.clone() })
     }
 

@@ -43,6 +43,7 @@ use crate::config::RecipientKeySources as Sources;
 use crate::storage::store::Store;
 use local::LocalPublicKeyDirectory;
 use remote::RemoteKeyDirectories;
+pub(crate) use remote::configured_urls;
 
 /// The URL path of a key directory.
 pub(crate) const PATH: &str = "/.well-known/fairpost/card";

@@ -42,15 +42,20 @@ pub(super) struct RemoteKeyDirectories {
     failure_cache: Mutex<LruCache<String, (Instant, Arc<str>)>>,
 }
 
+/// The URLs of `cards.directories`, by domain.
+pub(crate) fn configured_urls(sources: &Sources) -> anyhow::Result<BTreeMap<String, Url>> {
+    let urls = sources.directories.iter().map(|(domain, address)| {
+        let url = Url::parse(address).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let url = url.with_context(|| {
+            format!("cards.directories: {address:?} is not a URL such as \"https://10.0.0.5:8443\"")
+        })?;
+        Ok((domain.to_ascii_lowercase(), url))
+    });
+    urls.collect()
+}
+
 impl RemoteKeyDirectories {
     pub(super) fn new(sources: &Sources, store: &Store) -> anyhow::Result<Self> {
-        let configured_urls = sources.directories.iter().map(|(domain, address)| {
-            let url = Url::parse(address).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-            let url = url.with_context(|| {
-                format!("cards.directories: {address:?} is not a URL such as \"https://10.0.0.5:8443\"")
-            })?;
-            Ok((domain.to_ascii_lowercase(), url))
-        });
         let client = || -> ClientBuilder {
             let builder = network::http_client().timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
             // A proxy would resolve names by itself, so only `proxy::send` uses one.
@@ -59,7 +64,7 @@ impl RemoteKeyDirectories {
         Ok(Self {
             store: store.clone(),
             queries_unconfigured_domains: sources.ask_providers,
-            configured_urls: configured_urls.collect::<anyhow::Result<_>>()?,
+            configured_urls: configured_urls(sources)?,
             configured_url_client: client().build()?,
             public_only_client: client()
                 .https_only(true)

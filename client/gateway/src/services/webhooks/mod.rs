@@ -10,6 +10,7 @@
 //!
 //! - Each endpoint gets each event at least once, and a retry has the same id
 //!   (`an_event_is_retried_at_a_failing_endpoint`).
+//! - Only its own answer 410 disables an endpoint (`a_failing_endpoint_stays_enabled`).
 //! - A slow endpoint delays no other, and no other task: the worker waits for `FOREGROUND_TIMEOUT` at most, and of one
 //!   endpoint's calls no more than `MAX_CONCURRENT_CALLS` are in progress (`a_slow_endpoint_delays_no_other`).
 
@@ -37,12 +38,12 @@ use crate::storage::store::Store;
 use crate::storage::store::webhooks::{Endpoint, PendingDelivery, WebhookStore};
 use client::{REQUEST_TIMEOUT, WebhookClient};
 
-/// The delay after each attempt, in seconds, as in the Standard Webhooks specification. The event is abandoned after
-/// the last one, three days after the first attempt.
-const RETRY_DELAYS: [u64; 9] = [5, 300, 1800, 7200, 18_000, 36_000, 50_400, 72_000, 86_400];
-/// An endpoint that has been failing for this long is disabled.
-const MAX_FAILING_PERIOD: Span = Span::from_seconds(3 * 86_400);
-const MAX_RETRY_AFTER_SECONDS: u64 = 86_400;
+/// The delay after each attempt, in seconds: those of the Standard Webhooks specification, and then daily for a week,
+/// so that an event outlasts a long weekend. It is abandoned after the last one, ten days after the first attempt.
+const RETRY_DELAYS: [u64; 16] =
+    [5, 300, 1800, 7200, 18_000, 36_000, 50_400, 72_000, DAY, DAY, DAY, DAY, DAY, DAY, DAY, DAY];
+const DAY: u64 = 86_400;
+const MAX_RETRY_AFTER_SECONDS: u64 = DAY;
 /// How long the worker waits for responses. Slower ones are handled in the background.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// A call without a result after this long is retried, because its gateway has died.
@@ -84,6 +85,11 @@ impl Webhooks {
             cipher,
             calls_in_flight: Arc::default(),
         })
+    }
+
+    /// Fails for the settings for which [`Self::new`] does.
+    pub(crate) fn check_settings(settings: &config::Api) -> anyhow::Result<()> {
+        WebhookClient::new(&settings.internal_webhooks).map(drop)
     }
 
     /// Checks that this URL may be called. The error is a sentence for the user who supplied it.
@@ -188,8 +194,7 @@ impl Webhooks {
             tracing::info!(webhook, event, reason, "a webhook call failed");
         }
         self.endpoints.record_failure(&endpoint.id, &failure.reason, now).await?;
-        let failing_since = endpoint.failing_since.unwrap_or(now);
-        if failure.is_gone || now >= failing_since.plus(MAX_FAILING_PERIOD) {
+        if failure.is_gone {
             tracing::info!(webhook = endpoint.id, reason = failure.reason, "a webhook endpoint was disabled");
             return Ok(self.endpoints.disable(&endpoint.id, now).await?);
         }

@@ -174,7 +174,7 @@ async fn a_slow_endpoint_delays_no_other() {
 }
 
 #[tokio::test]
-async fn endpoints_that_fail_for_long_are_switched_off() {
+async fn a_failing_endpoint_stays_enabled() {
     let receiver = Receiver::new().await;
     let api = gateway_allowing(&[&receiver]).await;
     let (id, _) = add_webhook(&api, &receiver, json!([])).await;
@@ -188,15 +188,11 @@ async fn endpoints_that_fail_for_long_are_switched_off() {
             outcome => break assert_eq!(outcome, TaskOutcome::Done),
         }
     }
-    assert!(tries > 5 && now >= start.plus(Span::from_seconds(3 * 86_400)), "{tries} tries until {now}");
+    assert!(tries > 5 && now >= start.plus(Span::from_seconds(10 * 86_400)), "{tries} tries until {now}");
     let endpoint = api.get(&format!("/v1/webhooks/{id}")).await.json();
-    assert!(endpoint["disabled"].is_string() && endpoint["failing_since"].is_string(), "{endpoint}");
+    assert!(endpoint["disabled"].is_null() && endpoint["failing_since"].is_string(), "{endpoint}");
     while !receiver.is_quiet().await {}
 
-    assert_eq!(run_calls(&api, &mail, Stage::Withdrawn, now).await, TaskOutcome::Done);
-    assert!(receiver.is_quiet().await);
-    let enabled = api.request(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
-    assert_eq!((enabled.status, &enabled.json()["disabled"]), (200, &Value::Null));
     run_calls(&api, &mail, Stage::Refused, now).await;
     receiver.next_call().await;
 }
@@ -210,6 +206,14 @@ async fn an_endpoint_that_answers_410_is_disabled() {
     receiver.statuses.send(Some(StatusCode::GONE)).unwrap();
     assert_eq!(run_calls(&api, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Done);
     assert!(api.get(&format!("/v1/webhooks/{id}")).await.json()["disabled"].is_string());
+    receiver.next_call().await;
+
+    assert_eq!(run_calls(&api, &mail, Stage::Withdrawn, fairpost::now()).await, TaskOutcome::Done);
+    assert!(receiver.is_quiet().await);
+    let enabled = api.request(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
+    assert_eq!((enabled.status, &enabled.json()["disabled"]), (200, &Value::Null));
+    run_calls(&api, &mail, Stage::Refused, fairpost::now()).await;
+    receiver.next_call().await;
 }
 
 #[tokio::test]
