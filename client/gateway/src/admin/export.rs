@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
-use crate::model::{AddressOrDomain, Mail, spreadsheet_cell};
+use crate::model::{AddressOrDomain, Mail, MailObject, spreadsheet_cell};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::millis;
 use crate::storage::store::paginated_queries::MailFilter;
@@ -154,6 +154,7 @@ async fn evidence_files(
             .map(|proof| proof.map(SpooledBuffer::from))
             .map_err(Into::into),
     )];
+    files.push(("mail.json", mail_json(gateway, mail, includes_content).await.map(Some)));
     if mail.stage.is_end() {
         // `certificate.pdf` never discloses an unaccepted letter, and the one that does stands beside it.
         let full = if includes_content { evidence::certificate(gateway, mail).await } else { Ok(None) };
@@ -184,6 +185,13 @@ async fn evidence_files(
         files.push((fairpost::content_proof::FILE_NAME, store.files().read(&mail.opening_file()).await));
     }
     files
+}
+
+/// The mail as `GET /v1/mails/{id}` has it, for programs: `index.csv` changes values that look like formulas.
+async fn mail_json(gateway: &Gateway, mail: &Mail, includes_content: bool) -> anyhow::Result<SpooledBuffer> {
+    let object = MailObject::detailed(mail, &gateway.store.timeline(&mail.exchange).await?);
+    let object = if includes_content { object } else { object.without_content() };
+    Ok(serde_json::to_vec(&object)?.into())
 }
 
 fn index_row(

@@ -18,7 +18,7 @@ use super::{ConfigArgs, Exit, OwnerArgs, block_on};
 /// The version of the JSON form.
 const JSON_VERSION: u32 = 1;
 
-/// Export a customer's delivery certificates and proofs into a new directory, with a CSV index.
+/// Export a customer's delivery certificates and proofs into a new directory, with each mail's JSON and a CSV index.
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("content").required(true),

@@ -150,6 +150,17 @@ impl MailObject {
         }
     }
 
+    /// Without what reveals the letter, or helps to open it.
+    pub(crate) fn without_content(self) -> Self {
+        Self {
+            subject: String::new(),
+            empty_attachments: Vec::new(),
+            invalid_pdfs: Vec::new(),
+            generated_passphrase: None,
+            ..self
+        }
+    }
+
     /// Describes the mail's current state.
     pub(crate) fn new(mail: &Mail) -> Self {
         let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());

@@ -15,7 +15,7 @@ use crate::storage::store::paginated_queries::MailFilter;
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_without_content_decrypts_no_invitation() {
     let mut queue = QueueGateway::new().await;
-    let mail = queue.submit(PICKUP, "Fairpost-Passphrase: harbour\r\n").await;
+    let mail = queue.submit(PICKUP, "Fairpost-Passphrase: harbour\r\nFairpost-Reference: -17\r\n").await;
     assert_eq!(mail.protocol, Protocol::Cmp2);
     queue.run_due().await;
     let (_, attachment) = queue.mails_for("ben@").pop().unwrap().files.pop().unwrap();
@@ -33,6 +33,9 @@ async fn an_export_without_content_decrypts_no_invitation() {
         let mut paths = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path());
         let files = paths.find(|path| path.to_str().unwrap().ends_with(&mail.id)).unwrap();
         let read = |name| fs::read(files.join(name)).unwrap();
+        let json: serde_json::Value = serde_json::from_slice(&read("mail.json")).unwrap();
+        assert_eq!([&json["reference"], &json["timeline"][0]["type"]], ["-17", "invited"]);
+        assert_eq!(json["subject"] == mail.subject, has_content);
         for proof in [read("proof.cbor"), contents(&read("certificate.pdf")).proof] {
             let (proof, trust) = (Proof::parse(&proof).unwrap(), &queue.cluster.trust);
             verify::verify(&proof, trust).unwrap();
