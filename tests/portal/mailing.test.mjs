@@ -6,6 +6,7 @@ import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { setTimeout } from "node:timers/promises";
 
 import { download, drop, enterCode, follow, press, printed, shows } from "./site.mjs";
@@ -29,7 +30,7 @@ const [accepting, declining, bouncing, ignoring] = [0, 1, 2, 3].map((kind) =>
   tenants.slice(-8).slice(2 * kind, 2 * kind + 2),
 );
 // One tenant with two flats, to whom the demo gives a deadline of ten seconds.
-for (const tenant of ignoring) tenant.address = "expire@example.net";
+for (const tenant of ignoring) Object.assign(tenant, { address: "expire@example.net", name: NAMES[0] });
 const rows = tenants.map(({ address, name, reference, file }) =>
   [name, "1,250.00", reference, address, file.name].join("\t"),
 );
@@ -115,6 +116,24 @@ await test("the review lists what is wrong", async () => {
   await follow(anna, "Back to the review");
 });
 
+const ODS = fileURLToPath(
+  new URL("../../client/gateway/src/frontends/portal/tests/inputs/tenants.ods", import.meta.url),
+);
+
+await test("one address with two names is sent only after a confirmation", async () => {
+  const page = await anna.context().newPage();
+  await page.goto("/new?mailing=1");
+  await page.getByLabel("Subject").fill("Parking");
+  await page.getByLabel("Message").fill(TEXT);
+  await page.getByLabel("Table of recipients").fill("E-mail\tName\nben@example.net\tBen\nben@example.net\tIda");
+  await press(page, "Review and send");
+  await inspect(page, "mailing-question", "share an address");
+  await press(page, "Send 2 letters");
+  assert.equal(await page.getAttribute(":focus", "name"), "confirmed");
+  await Promise.all([page.waitForEvent("load"), press(page, "Use these columns")]);
+  await page.close();
+});
+
 await test("a dropped table is loaded, and slips are named", async () => {
   const page = await anna.context().newPage();
   const save = (name, content) => {
@@ -131,8 +150,11 @@ await test("a dropped table is loaded, and slips are named", async () => {
   await shows(page, "loaded from one file");
   await drop(page, "#table", workbook);
   await inspect(page, "mailing-workbook", "copy and paste its cells");
-  await drop(page, "#table", csv);
+  await drop(page, "#table", ODS);
   await page.waitForURL(/saved/);
+  await inspect(page, "mailing-ods", "Numbers are read without their format");
+  assert.match(await page.inputValue("#table"), /ida@example.net\tIda Berg\t0042\t#\?/);
+  await Promise.all([page.waitForEvent("load"), drop(page, "#table", csv)]);
   assert.equal(await page.inputValue("#table"), text);
   await drop(page, "#personal", directory);
   await inspect(page, "mailing-loaded", "Open the folder, and select its files");
@@ -222,6 +244,8 @@ await test("filed evidence proves each letter without the gateway", async () => 
   await shows(anna, "Send 1 letter");
   await anna.goto(`${mailing}?status=undeliverable`);
   await follow(anna, bouncing[0].address);
+  await inspect(anna, "mail-bounced", "Check the address");
+  const original = anna.url();
   await press(anna, "Send again");
   await anna.fill("#to", "ola@example.net");
   await press(anna, "Review and send");
@@ -230,9 +254,10 @@ await test("filed evidence proves each letter without the gateway", async () => 
   await mailTo("ola@example.net", /Certified mail from Example Estates/);
   await press(await enterCode("ola@example.net"), /^Accept/);
   await mailTo(ANNA, /Accepted: Service charges/);
-  await anna.goto(`${mailing}?status=undeliverable`);
+  await anna.goto(`${mailing}?status=accepted`);
   await inspect(anna, "mailing-replaced", "5 letters were not accepted");
-  await follow(anna, bouncing[0].address);
+  await shows(anna, `First sent to ${bouncing[0].address}`);
+  await anna.goto(original);
   await inspect(anna, "mail-replaced", "Sent again to ola@example.net");
   const [, copy] = (await anna.textContent(".note")).match(/number (\w+) \(Accepted/);
   await anna.goto(mailing);

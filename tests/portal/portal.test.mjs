@@ -117,6 +117,27 @@ await test("an old tab or Back overwrites nothing", async () => {
   await dora.context().close();
 });
 
+await test("a deletion asks first, and the draft's other tab says so", async () => {
+  const [tab, list] = [await anna.context().newPage(), await anna.context().newPage()];
+  await tab.goto("/new");
+  await tab.getByLabel("Subject").fill("Obsolete");
+  await tab.setInputFiles("#files", { name: "old.txt", mimeType: "text/plain", buffer: Buffer.from("old") });
+  await shows(tab, "old.txt");
+  await list.goto("/drafts");
+  await follow(list, "Delete");
+  await inspect(list, "draft-delete", "Obsolete");
+  await Promise.all([list.waitForURL(/drafts$/), press(list, "Delete")]);
+  await tab.getByLabel("Message").fill("Typed later");
+  await shows(tab, "has been deleted with its files");
+  assert.equal(await tab.getByText("old.txt").count(), 0);
+  await press(tab, "Save draft");
+  await inspect(tab, "draft-deleted", "Keep my entries");
+  await press(tab, "Keep my entries");
+  await tab.waitForURL(/saved/);
+  assert.equal(await tab.getByLabel("Message").inputValue(), "Typed later");
+  await Promise.all([tab.close(), list.close()]);
+});
+
 await test("uploads show progress, and errors lose nothing", async () => {
   await anna.goto("/new");
   await inspect(anna, "compose-empty", "Delivery options");

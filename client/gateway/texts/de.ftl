@@ -141,6 +141,10 @@ decline-meaning =
     endgültig.
 decline-sure = Ja, endgültig ablehnen
 decline-back = Nein, zurück
+decline-late-title = Diese E‑Mail lässt sich nicht mehr ablehnen
+decline-late =
+    Sie hatten sie bereits angenommen, vielleicht in einem anderen Fenster. Eine Annahme ist endgültig, die Ablehnung
+    bleibt deshalb ohne Wirkung.
 end-expired-title = Diese E‑Mail lässt sich nicht mehr öffnen
 end-expired =
     Sie wurde bis zum Fristende am { $until } nicht angenommen. Bei Bedarf bitten Sie { $sender }, sie erneut zu senden.
@@ -634,5 +638,6 @@ timeline-confirmation-awaited = Antwort bedurfte der Bestätigung eines zweiten 
 timeline-display-failed = Die angenommene E-Mail konnte nicht angezeigt werden
 timeline-displayed = Die angenommene E-Mail wurde angezeigt
 timeline-notice-failed = Mitteilung über die Annahme war dem Empfänger nicht zustellbar
+timeline-withdrawal-notice-failed = Mitteilung über den Rückzug war dem Empfänger nicht zustellbar
 timeline-answer-failed = Antwort konnte nicht erfasst werden
 timeline-authenticated = Empfänger authentifiziert

@@ -132,6 +132,9 @@ decline-meaning =
     You will not be able to read it, and { $sender } will receive proof that you declined it. This cannot be undone.
 decline-sure = Yes, decline permanently
 decline-back = No, go back
+decline-late-title = This mail can no longer be declined
+decline-late =
+    You had already accepted it, perhaps in another window. An acceptance is final, so declining has no effect.
 end-expired-title = This mail has expired
 end-expired =
     It was not accepted by the deadline, { $until }. If you still need it, please ask { $sender } to send it again.
@@ -574,5 +577,6 @@ timeline-confirmation-awaited = Answer awaited confirmation by a second provider
 timeline-display-failed = The accepted mail could not be shown
 timeline-displayed = The accepted mail was shown
 timeline-notice-failed = Notice of the acceptance could not be delivered to the recipient
+timeline-withdrawal-notice-failed = Notice of withdrawal could not be delivered to the recipient
 timeline-answer-failed = Answer could not be recorded
 timeline-authenticated = Recipient authenticated

@@ -131,6 +131,9 @@ decline-title = ¿Rechazar este correo definitivamente?
 decline-meaning = Nunca podrá leerlo, y { $sender } recibirá una prueba de que lo ha rechazado. No se puede deshacer.
 decline-sure = Sí, rechazarlo definitivamente
 decline-back = No, volver
+decline-late-title = Este correo ya no se puede rechazar
+decline-late =
+    Ya lo había aceptado, quizá en otra ventana. La aceptación es definitiva, por lo que el rechazo no tiene efecto.
 end-expired-title = Este correo ya no se puede abrir
 end-expired =
     No se aceptó dentro del plazo, que venció el { $until }. Si lo necesita, pida a { $sender } que lo envíe de nuevo.
@@ -583,5 +586,6 @@ timeline-confirmation-awaited = Respuesta pendiente de confirmación por un segu
 timeline-display-failed = No se pudo mostrar el correo aceptado
 timeline-displayed = Se mostró el correo aceptado
 timeline-notice-failed = No se pudo entregar al destinatario el aviso de aceptación
+timeline-withdrawal-notice-failed = No se pudo entregar al destinatario el aviso de retirada
 timeline-answer-failed = No se pudo registrar la respuesta
 timeline-authenticated = Destinatario autenticado

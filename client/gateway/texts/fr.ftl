@@ -138,6 +138,10 @@ decline-title = Refuser définitivement ce courrier ?
 decline-meaning = Vous ne pourrez jamais le lire, et { $sender } recevra une preuve de votre refus. C'est irréversible.
 decline-sure = Oui, refuser définitivement
 decline-back = Non, revenir
+decline-late-title = Ce courrier ne peut plus être refusé
+decline-late =
+    Vous l'aviez déjà accepté, peut-être dans une autre fenêtre. Une acceptation est définitive, le refus est donc sans
+    effet.
 end-expired-title = Ce courrier ne peut plus être ouvert
 end-expired =
     Il n'a pas été accepté avant l'échéance du { $until }. Si nécessaire, demandez à { $sender } de le renvoyer.
@@ -609,5 +613,6 @@ timeline-confirmation-awaited = Réponse en attente de confirmation par un secon
 timeline-display-failed = Le courrier accepté n'a pas pu être affiché
 timeline-displayed = Le courrier accepté a été affiché
 timeline-notice-failed = L'avis d'acceptation n'a pas pu être remis au destinataire
+timeline-withdrawal-notice-failed = L'avis de retrait n'a pas pu être remis au destinataire
 timeline-answer-failed = La réponse n’a pas pu être enregistrée
 timeline-authenticated = Destinataire authentifié

@@ -136,6 +136,9 @@ decline-title = Rifiutare definitivamente questo messaggio?
 decline-meaning = Non potrà più leggerlo e { $sender } riceverà la prova del Suo rifiuto. Il rifiuto è definitivo.
 decline-sure = Sì, rifiuta definitivamente
 decline-back = No, torna indietro
+decline-late-title = Questo messaggio non può più essere rifiutato
+decline-late =
+    Lo aveva già accettato, forse in un'altra finestra. L'accettazione è definitiva, quindi il rifiuto non ha effetto.
 end-expired-title = Questo messaggio non si può più aprire
 end-expired =
     Non è stato accettato entro il termine del { $until }. Se necessario, chieda a { $sender } di inviarlo di nuovo.
@@ -589,5 +592,6 @@ timeline-confirmation-awaited = Risposta in attesa di conferma da un secondo for
 timeline-display-failed = Impossibile mostrare il messaggio accettato
 timeline-displayed = Il messaggio accettato è stato mostrato
 timeline-notice-failed = Impossibile recapitare al destinatario l'avviso di accettazione
+timeline-withdrawal-notice-failed = Impossibile recapitare al destinatario l'avviso di ritiro
 timeline-answer-failed = Impossibile registrare la risposta
 timeline-authenticated = Destinatario autenticato

@@ -232,13 +232,18 @@ impl RowState {
         matches!(self, Self::Sent(Stage::Sealed | Stage::Sent))
     }
 
+    /// Whether it is open, and its invitation has left.
+    pub(crate) const fn is_invited(self) -> bool {
+        matches!(self, Self::Sent(Stage::Sent))
+    }
+
     /// Whether its letter has to go by post: it was declined, expired or undeliverable.
     pub(crate) const fn needs_paper_letter(self) -> bool {
         matches!(self, Self::Sent(Stage::Refused | Stage::Expired | Stage::Undeliverable))
     }
 }
 
-/// What is known of a row without decrypting anything.
+/// The state of a row's current letter: see [`RowProgress::follow_replacements`].
 #[derive(Clone, Debug)]
 pub(crate) struct RowProgress {
     pub(crate) number: u32,
@@ -254,9 +259,41 @@ pub(crate) struct RowProgress {
     pub(crate) report_count: i64,
     /// How many of its obstacles the sender has been told.
     pub(crate) reported_obstacles: i64,
+    /// The row as the mailing sent it, if a replacement is its letter now.
+    pub(crate) original: Option<Box<Self>>,
+    /// The ids of the row's other mails that have no outcome yet.
+    pub(crate) other_open_mails: Vec<String>,
 }
 
 impl RowProgress {
+    /// Decides what the row's letter is now, among its own mail and all that were sent in its place, the oldest first:
+    /// one that was accepted, or else the newest open replacement, or else the newest.
+    pub(crate) fn follow_replacements(&mut self, replacements: &[Mail], attention_ids: &[String]) {
+        let open_mails = replacements.iter().filter(|mail| mail.is_open()).map(|mail| mail.id.clone());
+        self.other_open_mails = open_mails.collect();
+        let current = replacements.iter().max_by_key(|mail| (mail.stage == Stage::Accepted, mail.is_open()));
+        let Some(mail) = current.filter(|_| self.state != RowState::Sent(Stage::Accepted)) else { return };
+        self.other_open_mails.retain(|id| *id != mail.id);
+        self.other_open_mails.extend(self.mail.clone().filter(|_| self.state.is_undecided()));
+        self.original = Some(Box::new(self.clone()));
+        self.state = mail.undecidable_since().map_or(RowState::Sent(mail.stage), |_| RowState::Undecidable);
+        (self.recipient, self.mail, self.expires) =
+            (mail.recipient.clone(), Some(mail.id.clone()), Some(mail.expires));
+        self.needs_attention = attention_ids.contains(&mail.id);
+        self.is_handled = self.state.needs_paper_letter() && !self.needs_attention;
+    }
+
+    /// The row as the mailing sent it.
+    pub(crate) fn first_letter(&self) -> &Self {
+        self.original.as_deref().unwrap_or(self)
+    }
+
+    /// The ids of all its mails that have no outcome yet.
+    pub(crate) fn undecided_mails(&self) -> impl Iterator<Item = &str> {
+        let current = self.mail.iter().filter(|_| self.state.is_undecided());
+        current.chain(&self.other_open_mails).map(String::as_str)
+    }
+
     pub(crate) const fn awaits_paper_letter(&self) -> bool {
         self.state.needs_paper_letter() && !self.is_handled
     }
@@ -292,7 +329,10 @@ pub(crate) enum Phase {
 
 impl Phase {
     pub(crate) fn of(rows: &[RowProgress]) -> Self {
-        match (count(rows, RowState::awaits_invitation), count(rows, RowState::is_undecided)) {
+        match (
+            count(rows, RowState::awaits_invitation),
+            rows.iter().flat_map(RowProgress::undecided_mails).count(),
+        ) {
             (0, 0) => Self::Ended,
             (0, _) => Self::Open,
             _ => Self::Sending,

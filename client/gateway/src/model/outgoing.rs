@@ -33,6 +33,8 @@ pub(crate) enum Purpose {
     SenderNotification,
     /// The notice that tells the recipient of his acceptance.
     AcceptanceNotice,
+    /// The notice that tells the recipient of a withdrawal.
+    WithdrawalNotice,
 }
 
 impl Purpose {
@@ -42,15 +44,22 @@ impl Purpose {
             Self::Invitation(attempt) => attempt.to_string(),
             Self::Reminder => "reminder".to_owned(),
             Self::AcceptanceNotice => "notice".to_owned(),
+            Self::WithdrawalNotice => "withdrawal".to_owned(),
             Self::OneTimeCode => "code".to_owned(),
             Self::SenderNotification => "notification".to_owned(),
         }
     }
 
     pub(crate) fn from_name(name: &str) -> Option<Self> {
-        let plain = [Self::Reminder, Self::OneTimeCode, Self::SenderNotification, Self::AcceptanceNotice]
-            .into_iter()
-            .find(|purpose| purpose.name() == name);
+        let plain = [
+            Self::Reminder,
+            Self::OneTimeCode,
+            Self::SenderNotification,
+            Self::AcceptanceNotice,
+            Self::WithdrawalNotice,
+        ]
+        .into_iter()
+        .find(|purpose| purpose.name() == name);
         plain.or_else(|| Attempt::from_name(name).map(Self::Invitation))
     }
 }

@@ -87,9 +87,19 @@ pub(crate) fn terms(reference: &str) -> BTreeSet<String> {
     terms
 }
 
-/// The search terms of a recipient's name. A leading space keeps them distinct from the terms of references.
-pub(crate) fn name_terms(name: &str) -> Vec<String> {
-    words(name).iter().rev().take(MAX_SEARCH_TERMS).map(|word| format!(" {word}")).collect()
+/// The search terms of a recipient's name: each word with and without its accents. A leading space keeps them distinct
+/// from the terms of references.
+pub(crate) fn name_terms(name: &str) -> Vec<[String; 2]> {
+    let name: String = sanitized_line(name, usize::MAX).nfc().collect();
+    let words = name.rsplit(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty());
+    let terms = |word: &str| {
+        let unaccented: String =
+            word.nfd().filter(|letter| !('\u{300}'..='\u{36f}').contains(letter)).collect();
+        // These letters have no decomposition.
+        let unaccented = unaccented.to_lowercase().replace('ø', "o").replace('ł', "l").replace('đ', "d");
+        [word, &unaccented].map(|word| format!(" {}", normalize_spelling(word)))
+    };
+    words.take(MAX_SEARCH_TERMS).map(terms).collect()
 }
 
 /// Puts the letters and digits of the mail's reference before a name. Never use it for a recipient's file.

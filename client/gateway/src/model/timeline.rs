@@ -87,6 +87,8 @@ pub enum TimelineEventKind {
     Displayed,
     /// The notice of acceptance to the recipient was refused, or bounced.
     NoticeFailed,
+    /// The notice of withdrawal to the recipient was refused, or bounced.
+    WithdrawalNoticeFailed,
     /// The second provider supplied no confirmation.
     ConfirmerFailed,
     /// The recipient's answer could not be recorded.
@@ -104,7 +106,7 @@ pub enum TimelineEventKind {
 }
 
 impl TimelineEventKind {
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
@@ -137,6 +139,7 @@ impl TimelineEventKind {
         Self::DisplayFailed,
         Self::Displayed,
         Self::NoticeFailed,
+        Self::WithdrawalNoticeFailed,
         Self::ConfirmerFailed,
         Self::AnswerFailed,
         Self::OutageCorrected,
@@ -181,6 +184,7 @@ impl TimelineEventKind {
             Self::DisplayFailed => "display_failed",
             Self::Displayed => "displayed",
             Self::NoticeFailed => "notice_failed",
+            Self::WithdrawalNoticeFailed => "withdrawal_notice_failed",
             Self::ConfirmerFailed => "confirmer_failed",
             Self::AnswerFailed => "answer_failed",
             Self::OutageCorrected => "outage_corrected",

@@ -16,20 +16,30 @@ mailing-table = Tabelle der Empfänger
 mailing-table-hint =
     Aus Ihrer Tabellenkalkulation einfügen, eine Zeile pro Schreiben: E-Mail-Adresse, Name, Aktenzeichen und Dateiname,
     in beliebiger Reihenfolge. Die Spalten prüfen Sie im nächsten Schritt.
-mailing-table-file = Oder die Tabelle aus einer CSV- oder TSV-Datei laden
+mailing-table-upload = Oder die Tabelle aus einer Datei laden: .xlsx, .ods, CSV oder TSV
 mailing-table-load = Laden
 mailing-table-loaded =
     Eine aus einer Datei geladene Tabelle enthält auch die Zeilen, die in Ihrer Tabellenkalkulation weggefiltert oder
     ausgeblendet waren. Prüfen Sie, ob jede Zeile ein Schreiben erhalten soll.
 mailing-table-guessed =
     Falls Umlaute oder Akzente falsch erscheinen, speichern Sie die Datei als „CSV UTF-8“ und laden Sie sie erneut.
-mailing-table-not-text =
-    Dies ist keine CSV- oder TSV-Datei. Öffnen Sie sie, kopieren Sie ihre Zellen und fügen Sie diese ein.
+mailing-table-unreadable =
+    Diese Datei lässt sich nicht als Tabelle lesen. Öffnen Sie sie und speichern Sie sie ohne Kennwort als .xlsx
+    oder .ods, oder kopieren Sie ihre Zellen und fügen Sie diese ein.
 mailing-table-too-large =
     Diese Datei enthält mehr als { $size } Text. Öffnen Sie sie und fügen Sie nur die benötigten Zellen ein.
 mailing-table-empty = Diese Datei ist leer. Speichern Sie das Blatt mit den Empfängern und laden Sie dieses.
 mailing-table-several =
     Die Tabelle wird aus einer einzigen Datei geladen. Legen Sie die Schreiben unter „Persönliche Dateien“ ab.
+mailing-workbook-loaded =
+    Zahlen werden ohne ihr Format gelesen. Fehlen einem Aktenzeichen führende Nullen, fügen Sie stattdessen die Zellen
+    ein.
+mailing-workbook-too-large =
+    Diese Arbeitsmappe ist zu groß. Erlaubt sind { $size }, entpackt { $unpacked }, 100 Blätter und zwei Millionen
+    Zellen. Öffnen Sie sie und fügen Sie nur die benötigten Zellen ein.
+mailing-workbook-sheets =
+    Mehrere Blätter enthalten E-Mail-Adressen: { $sheets }. Blenden Sie alle bis auf eines aus und speichern Sie die
+    Mappe, oder fügen Sie nur die benötigten Zellen ein.
 mailing-files = Persönliche Dateien
 mailing-files-hint = Auswählen oder hier ablegen. Jede geht nur an die Zeile, die sie nennt.
 mailing-file-count =
@@ -93,6 +103,9 @@ mailing-too-large =
     Die Schreiben überschreiten zusammen { $size }. Anhänge für alle zählen bei jedem Schreiben. Teilen Sie den
     Serienbrief auf.
 mailing-stray-quote = Ein Anführungszeichen verbindet diese Zeile mit den folgenden. Entfernen Sie es.
+mailing-unread-cell =
+    In Spalte { $column } enthält die Arbeitsmappe weder Text noch eine ganze Zahl, sondern etwa ein Datum oder einen
+    Fehler. Ersetzen Sie „#?“ in der Tabelle durch den richtigen Text, oder fügen Sie stattdessen die Zellen ein.
 mailing-no-address =
     Die E-Mail-Adresse fehlt. Ergänzen Sie sie, oder löschen Sie die Zeile und senden Sie dieses Schreiben selbst per
     Post: Es steht dann in keiner Liste.
@@ -117,6 +130,9 @@ mailing-same-row =
 mailing-doubt-column =
     Auch Spalte { $column } enthält E-Mail-Adressen. Diese erhalten kein Schreiben. Prüfen Sie, ob die richtige Spalte
     gewählt ist.
+mailing-doubt-files =
+    Spalte { $column } enthält Dateinamen, ist aber nicht gewählt. Diese Dateien erhält niemand. Eine Zeile kann zwei
+    Dateien haben.
 mailing-doubt-common =
     Jeder Empfänger erhält alle { $count } Anhänge. Sind sie für je einen Empfänger bestimmt, gehören sie zu den
     persönlichen Dateien.
@@ -134,18 +150,19 @@ mailing-doubt-insider =
     Annahme lesen.
 mailing-doubt-phone =
     Diese Zeilen haben verschiedene Adressen, aber dieselbe Mobilnummer, die alle ihre Codes erhält: { $rows }.
+mailing-doubt-address =
+    Diese Zeilen haben verschiedene Namen, aber dieselbe Adresse, die alle ihre Schreiben erhält: { $rows }.
 mailing-doubt-sorted =
     In diesen Zeilen enthält der Dateiname das Aktenzeichen einer anderen Zeile und nicht das eigene: { $rows }. Prüfen
     Sie, ob nur eine Spalte sortiert wurde.
 mailing-doubt-equal =
     Alle persönlichen Dateien haben denselben Inhalt. Prüfen Sie, ob jeder Empfänger die richtige erhält.
-mailing-doubt-open =
-    { $count ->
-        [one] { $count } dieser Schreiben ist mit demselben Betreff und Aktenzeichen bereits unterwegs.
-       *[other] { $count } dieser Schreiben sind mit demselben Betreff und Aktenzeichen bereits unterwegs.
-    }
+mailing-doubt-repeated =
+    Für diese Zeilen ist ein Schreiben mit demselben Betreff und Aktenzeichen bereits unterwegs oder angenommen:
+    { $rows }.
 mailing-doubt-colleague = Eine andere Person hat am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
 mailing-doubt-twin = Sie haben am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
+mailing-confirm = Ich habe das geprüft, und es ist so gewollt
 
 ## Mailings: after the start
 
@@ -166,6 +183,8 @@ mailing-failed =
        *[other] { $count } Schreiben wurden nicht angenommen. Senden Sie sie bei Bedarf per Post.
     }
 mailing-resume-until = Sie können den Versand bis { $time } fortsetzen.
+mailing-resume-title = Diese Schreiben ein zweites Mal senden?
+mailing-send-others = Nur die übrigen senden ({ $count })
 mailing-stopped-by = { $user } hat den Versand am { $time } angehalten.
 mailing-withdrawn-by = { $user } hat diesen Serienbrief am { $time } zurückgezogen.
 mailing-withdrawn-because = Grund: { $reason }
@@ -227,6 +246,7 @@ mailing-paper = Schreiben für den Postversand (ZIP)
 mailing-paper-hint =
     Zum Drucken: die abgelehnten, unzustellbaren und nicht rechtzeitig angenommenen, außer den erledigten, mit Liste.
 mailing-handled = Erledigt
+mailing-first-sent = Zuerst gesendet an { $recipient } ({ $status })
 mailing-partly-handled =
     Die heruntergeladenen Schreiben sind als erledigt markiert. Seither sind weitere gescheitert: Laden Sie die Datei
     erneut herunter.

@@ -15,17 +15,27 @@ mailing-table = Table of recipients
 mailing-table-hint =
     Paste from your spreadsheet, one row for each letter: e-mail address, name, reference and file name, in any order.
     You check the columns in the next step.
-mailing-table-file = Or load the table from a CSV or TSV file
+mailing-table-upload = Or load the table from a file: .xlsx, .ods, CSV or TSV
 mailing-table-load = Load
 mailing-table-loaded =
     A table that is loaded from a file includes the rows that were filtered out or hidden in your spreadsheet. Check
     that every row is to get a letter.
 mailing-table-guessed = If accented letters look wrong, save the file as “CSV UTF-8” and load it again.
-mailing-table-not-text = This is not a CSV or TSV file. Open it, and copy and paste its cells.
+mailing-table-unreadable =
+    This file cannot be read as a table. Open it, and save it as .xlsx or .ods without a password, or copy and paste its
+    cells.
 mailing-table-too-large =
     This file has more than { $size } of text. Open it, and copy and paste only the cells that you need.
 mailing-table-empty = This file is empty. Save the sheet with the recipients, and load that.
 mailing-table-several = The table is loaded from one file. Drop the letters on “Personal files”.
+mailing-workbook-loaded =
+    Numbers are read without their format. If a reference has lost its leading zeros, paste the cells instead.
+mailing-workbook-too-large =
+    This workbook is too large. The limits are { $size }, { $unpacked } unpacked, 100 sheets and two million cells. Open
+    it, and copy and paste only the cells that you need.
+mailing-workbook-sheets =
+    Several sheets have e-mail addresses: { $sheets }. Hide all but one and save the workbook, or copy and paste the
+    cells that you need.
 mailing-files = Personal files
 mailing-files-hint = Choose them or drop them here. Each goes only to the row that names it.
 mailing-file-count =
@@ -94,6 +104,9 @@ mailing-no-file-column = Select the column with the file names, or remove the pe
 mailing-too-large =
     Together the letters exceed { $size }. Attachments for everybody count once for each letter. Divide the mailing.
 mailing-stray-quote = A quotation mark joins this row with the following ones. Remove it.
+mailing-unread-cell =
+    In column { $column }, the workbook has neither text nor a whole number, but for example a date or an error. Replace
+    “#?” in the table with the right text, or paste the cells instead.
 mailing-no-address =
     The e-mail address is missing. Add it, or delete the row and post this letter yourself: it will then be in no list.
 mailing-bad-address = “{ $entry }” is not a valid e-mail address. Each row needs exactly one.
@@ -109,6 +122,8 @@ mailing-empty-file = “{ $name }” is empty. Remove it below, and add it again
 mailing-same-row = This is the same letter as in row { $number }. Delete one, or give each its own reference.
 mailing-doubt-column =
     Column { $column } also has e-mail addresses. They get no letter. Check that the right column is selected.
+mailing-doubt-files =
+    Column { $column } has file names, but is not selected, so nobody gets those files. A row can have two files.
 mailing-doubt-common =
     Every recipient gets all { $count } attachments. If they are meant for one recipient each, move them to the personal
     files.
@@ -126,17 +141,16 @@ mailing-doubt-insider =
     without accepting.
 mailing-doubt-phone =
     These rows have different addresses but share a mobile number, which gets all their codes: { $rows }.
+mailing-doubt-address = These rows have different names but share an address, which gets all their letters: { $rows }.
 mailing-doubt-sorted =
     In these rows, the file's name contains another row's reference and not their own: { $rows }. Check whether only one
     column was sorted.
 mailing-doubt-equal = All personal files have the same content. Check that each recipient gets the right one.
-mailing-doubt-open =
-    { $count ->
-        [one] { $count } of these letters is already on its way, with the same subject and reference.
-       *[other] { $count } of these letters are already on their way, with the same subject and reference.
-    }
+mailing-doubt-repeated =
+    For these rows, a letter with the same subject and reference is already on its way or was accepted: { $rows }.
 mailing-doubt-colleague = A colleague already started a mailing with this subject on { $time }.
 mailing-doubt-twin = You already started a mailing with this subject on { $time }.
+mailing-confirm = I have checked this, and it is intended
 
 ## Mailings: after the start
 
@@ -157,6 +171,8 @@ mailing-failed =
        *[other] { $count } letters were not accepted. You may need to send them by post.
     }
 mailing-resume-until = You can continue until { $time }.
+mailing-resume-title = Send these letters a second time?
+mailing-send-others = Send only the others ({ $count })
 mailing-stopped-by = { $user } stopped the sending on { $time }.
 mailing-withdrawn-by = { $user } withdrew this mailing on { $time }.
 mailing-withdrawn-because = Reason: { $reason }
@@ -208,6 +224,7 @@ mailing-paper-hint =
     For printing: those that were declined, undeliverable or not accepted in time, unless marked as handled, with a
     list.
 mailing-handled = Handled
+mailing-first-sent = First sent to { $recipient } ({ $status })
 mailing-partly-handled =
     The letters that you downloaded are marked as handled. Others have failed since: download again to get them.
 mailing-not-downloaded =

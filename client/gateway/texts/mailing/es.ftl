@@ -16,17 +16,27 @@ mailing-table = Tabla de destinatarios
 mailing-table-hint =
     Pegue desde su hoja de cálculo, una fila por carta: dirección de correo, nombre, referencia y nombre del archivo, en
     cualquier orden. Revisará las columnas en el paso siguiente.
-mailing-table-file = O cargue la tabla desde un archivo CSV o TSV
+mailing-table-upload = O cargue la tabla desde un archivo: .xlsx, .ods, CSV o TSV
 mailing-table-load = Cargar
 mailing-table-loaded =
     Una tabla cargada desde un archivo incluye también las filas filtradas u ocultas en su hoja de cálculo. Compruebe
     que cada fila deba recibir una carta.
 mailing-table-guessed = Si los acentos se ven mal, guarde el archivo como «CSV UTF-8» y cárguelo de nuevo.
-mailing-table-not-text = Este no es un archivo CSV o TSV. Ábralo, y copie y pegue sus celdas.
+mailing-table-unreadable =
+    Este archivo no se puede leer como tabla. Ábralo y guárdelo sin contraseña como .xlsx u .ods, o copie y pegue sus
+    celdas.
 mailing-table-too-large =
     Este archivo tiene más de { $size } de texto. Ábralo, y copie y pegue solo las celdas necesarias.
 mailing-table-empty = Este archivo está vacío. Guarde la hoja con los destinatarios y cárguela.
 mailing-table-several = La tabla se carga desde un solo archivo. Suelte las cartas en «Archivos personales».
+mailing-workbook-loaded =
+    Los números se leen sin su formato. Si una referencia ha perdido sus ceros iniciales, pegue las celdas en su lugar.
+mailing-workbook-too-large =
+    Este libro es demasiado grande. Los límites son { $size }, { $unpacked } descomprimido, 100 hojas y dos millones de
+    celdas. Ábralo, y copie y pegue solo las celdas necesarias.
+mailing-workbook-sheets =
+    Varias hojas tienen direcciones de correo: { $sheets }. Oculte todas menos una y guarde el libro, o copie y pegue
+    las celdas necesarias.
 mailing-files = Archivos personales
 mailing-files-hint = Elíjalos o suéltelos aquí. Cada uno va solo a la fila que lo nombra.
 mailing-file-count =
@@ -96,6 +106,9 @@ mailing-no-file-column = Seleccione la columna con los nombres de archivo, o qui
 mailing-too-large =
     En conjunto, las cartas superan { $size }. Los adjuntos para todos cuentan en cada carta. Divida el envío.
 mailing-stray-quote = Unas comillas unen esta fila con las siguientes. Quítelas.
+mailing-unread-cell =
+    En la columna { $column }, el libro no tiene texto ni un número entero, sino por ejemplo una fecha o un error.
+    Sustituya «#?» en la tabla por el texto correcto, o pegue las celdas en su lugar.
 mailing-no-address =
     Falta la dirección de correo. Añádala, o elimine la fila y envíe usted esta carta por correo postal: no figurará en
     ninguna lista.
@@ -116,6 +129,9 @@ mailing-same-row = Es la misma carta que en la fila { $number }. Elimine una, o 
 mailing-doubt-column =
     La columna { $column } también tiene direcciones de correo, que no reciben nada. Compruebe que ha elegido la columna
     correcta.
+mailing-doubt-files =
+    La columna { $column } tiene nombres de archivo pero no está elegida, así que nadie los recibe. Una fila puede tener
+    dos archivos.
 mailing-doubt-common =
     Cada destinatario recibe los { $count } adjuntos. Si cada uno es para una sola persona, páselos a los archivos
     personales.
@@ -133,18 +149,18 @@ mailing-doubt-insider =
     aceptar.
 mailing-doubt-phone =
     Estas filas tienen direcciones distintas pero el mismo número de móvil, que recibe todos sus códigos: { $rows }.
+mailing-doubt-address =
+    Estas filas tienen nombres distintos pero la misma dirección, que recibe todas sus cartas: { $rows }.
 mailing-doubt-sorted =
     En estas filas, el nombre del archivo contiene la referencia de otra fila y no la propia: { $rows }. Compruebe si se
     ordenó una sola columna.
 mailing-doubt-equal =
     Todos los archivos personales tienen el mismo contenido. Compruebe que cada destinatario recibe el correcto.
-mailing-doubt-open =
-    { $count ->
-        [one] { $count } de estas cartas ya está en camino, con el mismo asunto y referencia.
-       *[other] { $count } de estas cartas ya están en camino, con el mismo asunto y referencia.
-    }
+mailing-doubt-repeated =
+    Para estas filas ya hay una carta en camino o aceptada con el mismo asunto y referencia: { $rows }.
 mailing-doubt-colleague = Otra persona ya inició un envío en serie con este asunto el { $time }.
 mailing-doubt-twin = Ya inició un envío en serie con este asunto el { $time }.
+mailing-confirm = Lo he comprobado y es intencionado
 
 ## Mailings: after the start
 
@@ -165,6 +181,8 @@ mailing-failed =
        *[other] { $count } cartas no se han aceptado. Envíelas por correo postal si es necesario.
     }
 mailing-resume-until = Puede reanudar el envío hasta el { $time }.
+mailing-resume-title = ¿Enviar estas cartas por segunda vez?
+mailing-send-others = Enviar solo las demás ({ $count })
 mailing-stopped-by = { $user } detuvo el envío el { $time }.
 mailing-withdrawn-by = { $user } retiró este envío el { $time }.
 mailing-withdrawn-because = Motivo: { $reason }
@@ -217,6 +235,7 @@ mailing-paper = Cartas para el correo postal (ZIP)
 mailing-paper-hint =
     Para imprimir: las rechazadas, no entregables o no aceptadas a tiempo, salvo las ya resueltas, con una lista.
 mailing-handled = Resuelta
+mailing-first-sent = Enviada primero a { $recipient } ({ $status })
 mailing-partly-handled =
     Las cartas descargadas están marcadas como resueltas. Otras han fallado desde entonces: vuelva a descargar para
     obtenerlas.

@@ -16,18 +16,28 @@ mailing-table = Tableau des destinataires
 mailing-table-hint =
     Collez depuis votre tableur, une ligne par courrier : adresse e-mail, nom, référence et nom du fichier, dans
     n'importe quel ordre. Vous vérifierez les colonnes à l'étape suivante.
-mailing-table-file = Ou chargez le tableau depuis un fichier CSV ou TSV
+mailing-table-upload = Ou chargez le tableau depuis un fichier : .xlsx, .ods, CSV ou TSV
 mailing-table-load = Charger
 mailing-table-loaded =
     Un tableau chargé depuis un fichier contient aussi les lignes filtrées ou masquées dans votre tableur. Vérifiez que
     chaque ligne doit recevoir un courrier.
 mailing-table-guessed =
     Si les accents s'affichent mal, enregistrez le fichier au format « CSV UTF-8 » et chargez-le à nouveau.
-mailing-table-not-text = Ce n'est pas un fichier CSV ou TSV. Ouvrez-le, puis copiez et collez ses cellules.
+mailing-table-unreadable =
+    Ce fichier ne peut pas être lu comme tableau. Ouvrez-le et enregistrez-le sans mot de passe en .xlsx ou .ods, ou
+    copiez et collez ses cellules.
 mailing-table-too-large =
     Ce fichier contient plus de { $size } de texte. Ouvrez-le, puis copiez et collez seulement les cellules utiles.
 mailing-table-empty = Ce fichier est vide. Enregistrez la feuille des destinataires et chargez-la.
 mailing-table-several = Le tableau se charge depuis un seul fichier. Déposez les courriers sur « Fichiers personnels ».
+mailing-workbook-loaded =
+    Les nombres sont lus sans leur format. Si une référence a perdu ses zéros initiaux, collez plutôt les cellules.
+mailing-workbook-too-large =
+    Ce classeur est trop volumineux. Les limites sont { $size }, { $unpacked } décompressé, 100 feuilles et deux
+    millions de cellules. Ouvrez-le, puis copiez et collez seulement les cellules utiles.
+mailing-workbook-sheets =
+    Plusieurs feuilles contiennent des adresses e-mail : { $sheets }. Masquez-les toutes sauf une et enregistrez le
+    classeur, ou copiez et collez les cellules utiles.
 mailing-files = Fichiers personnels
 mailing-files-hint = Choisissez-les ou déposez-les ici. Chacun ne va qu'à la ligne qui le nomme.
 mailing-file-count =
@@ -98,6 +108,9 @@ mailing-too-large =
     Ensemble, les courriers dépassent { $size }. Les pièces jointes pour tous comptent pour chaque courrier. Divisez le
     publipostage.
 mailing-stray-quote = Un guillemet relie cette ligne aux suivantes. Supprimez-le.
+mailing-unread-cell =
+    Dans la colonne { $column }, le classeur ne contient ni texte ni nombre entier, mais par exemple une date ou une
+    erreur. Remplacez « #? » dans le tableau par le bon texte, ou collez plutôt les cellules.
 mailing-no-address =
     L'adresse e-mail manque. Ajoutez-la, ou supprimez la ligne et postez ce courrier vous-même : il ne figurera alors
     dans aucune liste.
@@ -119,6 +132,9 @@ mailing-same-row = C'est le même courrier qu'à la ligne { $number }. Supprimez
 mailing-doubt-column =
     La colonne { $column } contient aussi des adresses e-mail. Elles ne reçoivent rien. Vérifiez que la bonne colonne
     est choisie.
+mailing-doubt-files =
+    La colonne { $column } contient des noms de fichiers mais n'est pas choisie : personne ne les reçoit. Une ligne peut
+    avoir deux fichiers.
 mailing-doubt-common =
     Chaque destinataire reçoit les { $count } pièces jointes. Si chacune est destinée à une seule personne, placez-les
     dans les fichiers personnels.
@@ -136,17 +152,17 @@ mailing-doubt-insider =
     tous sans accepter.
 mailing-doubt-phone =
     Ces lignes ont des adresses différentes mais un même numéro de portable, qui reçoit tous leurs codes : { $rows }.
+mailing-doubt-address =
+    Ces lignes ont des noms différents mais une même adresse, qui reçoit tous leurs courriers : { $rows }.
 mailing-doubt-sorted =
     Dans ces lignes, le nom du fichier contient la référence d'une autre ligne et non la leur : { $rows }. Vérifiez si
     une seule colonne a été triée.
 mailing-doubt-equal = Tous les fichiers personnels ont le même contenu. Vérifiez que chaque destinataire reçoit le bon.
-mailing-doubt-open =
-    { $count ->
-        [one] { $count } de ces courriers est déjà en route, avec le même objet et la même référence.
-       *[other] { $count } de ces courriers sont déjà en route, avec le même objet et la même référence.
-    }
+mailing-doubt-repeated =
+    Pour ces lignes, un courrier avec le même objet et la même référence est déjà en route ou accepté : { $rows }.
 mailing-doubt-colleague = Un collègue a déjà lancé un publipostage avec cet objet le { $time }.
 mailing-doubt-twin = Vous avez déjà lancé un publipostage avec cet objet le { $time }.
+mailing-confirm = J'ai vérifié, et c'est voulu
 
 ## Mailings: after the start
 
@@ -167,6 +183,8 @@ mailing-failed =
        *[other] { $count } courriers n'ont pas été acceptés. Envoyez-les par la poste si nécessaire.
     }
 mailing-resume-until = Vous pouvez reprendre l'envoi jusqu'au { $time }.
+mailing-resume-title = Envoyer ces courriers une seconde fois ?
+mailing-send-others = Envoyer seulement les autres ({ $count })
 mailing-stopped-by = { $user } a arrêté l'envoi le { $time }.
 mailing-withdrawn-by = { $user } a retiré ce publipostage le { $time }.
 mailing-withdrawn-because = Motif : { $reason }
@@ -223,6 +241,7 @@ mailing-paper = Courriers à envoyer par la poste (ZIP)
 mailing-paper-hint =
     À imprimer : ceux qui sont refusés, non distribuables ou non réclamés, sauf ceux déjà traités, avec une liste.
 mailing-handled = Traité
+mailing-first-sent = D'abord envoyé à { $recipient } ({ $status })
 mailing-partly-handled =
     Les courriers téléchargés sont marqués comme traités. D'autres ont échoué depuis : téléchargez à nouveau pour les
     obtenir.

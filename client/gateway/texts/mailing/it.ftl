@@ -15,17 +15,27 @@ mailing-table = Tabella dei destinatari
 mailing-table-hint =
     Incolli dal foglio di calcolo, una riga per lettera: indirizzo e-mail, nome, riferimento e nome del file, in
     qualsiasi ordine. Verificherà le colonne al passo successivo.
-mailing-table-file = Oppure carichi la tabella da un file CSV o TSV
+mailing-table-upload = Oppure carichi la tabella da un file: .xlsx, .ods, CSV o TSV
 mailing-table-load = Carica
 mailing-table-loaded =
     Una tabella caricata da un file contiene anche le righe filtrate o nascoste nel foglio di calcolo. Verifichi che
     ogni riga debba ricevere una lettera.
 mailing-table-guessed = Se le lettere accentate appaiono errate, salvi il file come «CSV UTF-8» e lo carichi di nuovo.
-mailing-table-not-text = Questo non è un file CSV o TSV. Lo apra, poi copi e incolli le celle.
+mailing-table-unreadable =
+    Questo file non può essere letto come tabella. Lo apra e lo salvi senza password come .xlsx o .ods, oppure copi e
+    incolli le celle.
 mailing-table-too-large =
     Questo file contiene più di { $size } di testo. Lo apra, poi copi e incolli solo le celle necessarie.
 mailing-table-empty = Questo file è vuoto. Salvi il foglio con i destinatari e lo carichi.
 mailing-table-several = La tabella si carica da un solo file. Trascini le lettere su «File personali».
+mailing-workbook-loaded =
+    I numeri sono letti senza il loro formato. Se un riferimento ha perso gli zeri iniziali, incolli invece le celle.
+mailing-workbook-too-large =
+    Questa cartella di lavoro è troppo grande. I limiti sono { $size }, { $unpacked } decompressa, 100 fogli e due
+    milioni di celle. La apra, poi copi e incolli solo le celle necessarie.
+mailing-workbook-sheets =
+    Più fogli contengono indirizzi e-mail: { $sheets }. Li nasconda tutti tranne uno e salvi la cartella, oppure copi e
+    incolli le celle necessarie.
 mailing-files = File personali
 mailing-files-hint = Li scelga o li trascini qui. Ognuno va solo alla riga che lo indica.
 mailing-file-count = { $count } file
@@ -91,6 +101,9 @@ mailing-no-file-column = Selezioni la colonna con i nomi dei file, oppure rimuov
 mailing-too-large =
     Insieme le lettere superano { $size }. Gli allegati per tutti contano per ogni lettera. Suddivida l'invio.
 mailing-stray-quote = Delle virgolette uniscono questa riga alle successive. Le rimuova.
+mailing-unread-cell =
+    Nella colonna { $column } la cartella non contiene né testo né un numero intero, ma ad esempio una data o un errore.
+    Sostituisca «#?» nella tabella con il testo giusto, oppure incolli le celle.
 mailing-no-address =
     Manca l'indirizzo e-mail. Lo aggiunga, oppure elimini la riga e spedisca Lei questa lettera per posta: non comparirà
     in nessun elenco.
@@ -109,6 +122,9 @@ mailing-same-row = È la stessa lettera della riga { $number }. Ne elimini una, 
 mailing-doubt-column =
     Anche la colonna { $column } contiene indirizzi e-mail, che non ricevono nulla. Verifichi che sia selezionata la
     colonna giusta.
+mailing-doubt-files =
+    La colonna { $column } contiene nomi di file ma non è selezionata, quindi nessuno li riceve. Una riga può avere due
+    file.
 mailing-doubt-common =
     Ogni destinatario riceve tutti gli allegati ({ $count }). Se ognuno è per un solo destinatario, li sposti tra i file
     personali.
@@ -126,18 +142,18 @@ mailing-doubt-insider =
     accettare.
 mailing-doubt-phone =
     Queste righe hanno indirizzi diversi ma lo stesso numero di cellulare, che riceve tutti i loro codici: { $rows }.
+mailing-doubt-address =
+    Queste righe hanno nomi diversi ma lo stesso indirizzo, che riceve tutte le loro lettere: { $rows }.
 mailing-doubt-sorted =
     In queste righe il nome del file contiene il riferimento di un'altra riga e non il proprio: { $rows }. Verifichi se
     è stata ordinata una sola colonna.
 mailing-doubt-equal =
     Tutti i file personali hanno lo stesso contenuto. Verifichi che ogni destinatario riceva quello giusto.
-mailing-doubt-open =
-    { $count ->
-        [one] { $count } di queste lettere è già in viaggio, con lo stesso oggetto e riferimento.
-       *[other] { $count } di queste lettere sono già in viaggio, con lo stesso oggetto e riferimento.
-    }
+mailing-doubt-repeated =
+    Per queste righe una lettera con lo stesso oggetto e riferimento è già in viaggio o accettata: { $rows }.
 mailing-doubt-colleague = Un collega ha già avviato un invio in serie con questo oggetto in data { $time }.
 mailing-doubt-twin = Ha già avviato un invio in serie con questo oggetto in data { $time }.
+mailing-confirm = Ho verificato, ed è intenzionale
 
 ## Mailings: after the start
 
@@ -158,6 +174,8 @@ mailing-failed =
        *[other] { $count } lettere non sono state accettate. Se occorre, le spedisca per posta.
     }
 mailing-resume-until = Può riprendere l'invio fino al { $time }.
+mailing-resume-title = Inviare queste lettere una seconda volta?
+mailing-send-others = Invia solo le altre ({ $count })
 mailing-stopped-by = { $user } ha interrotto l'invio in data { $time }.
 mailing-withdrawn-by = { $user } ha ritirato questo invio in data { $time }.
 mailing-withdrawn-because = Motivo: { $reason }
@@ -210,6 +228,7 @@ mailing-paper = Lettere da spedire per posta (ZIP)
 mailing-paper-hint =
     Da stampare: quelle rifiutate, non recapitabili o non accettate in tempo, tranne quelle già gestite, con un elenco.
 mailing-handled = Gestita
+mailing-first-sent = Inviata dapprima a { $recipient } ({ $status })
 mailing-partly-handled =
     Le lettere scaricate sono segnate come gestite. Altre sono fallite nel frattempo: scarichi di nuovo per ottenerle.
 mailing-not-downloaded =

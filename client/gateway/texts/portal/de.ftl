@@ -92,6 +92,8 @@ portal-drafts = Entwürfe
 portal-no-drafts = Sie haben keine Entwürfe
 portal-drafts-kept = Nur Sie sehen Ihre Entwürfe. Diese werden 30 Tage nach der letzten Änderung gelöscht.
 portal-discard = Löschen
+portal-discard-title = Diesen Entwurf löschen?
+portal-discard-meaning = Sein Text und seine Dateien werden gelöscht. Das kann nicht rückgängig gemacht werden.
 portal-preview-invitation = 1. Der Empfänger erhält diese Einladung
 portal-preview-mail = 2. Nach der Annahme sieht er Ihr Einschreiben
 portal-your-letter = Ihr Schreiben, das der Empfänger nach der Annahme sieht
@@ -161,6 +163,9 @@ portal-conflict =
     Dieser Entwurf wurde in einem anderen Fenster geändert. Ihre Eingaben hier wurden deshalb nicht gespeichert.
 portal-conflict-show = Gespeicherte Fassung anzeigen (neuer Tab)
 portal-conflict-replace = Durch diese Fassung ersetzen
+portal-draft-deleted =
+    Dieser Entwurf wurde samt seinen Dateien gelöscht. Ihre Eingaben hier wurden deshalb nicht gespeichert.
+portal-draft-restore = Meine Eingaben als neuen Entwurf behalten
 portal-outdated = Ihre Seite war nicht mehr aktuell, deshalb wurde nichts geändert. Bitte prüfen Sie den neuen Stand.
 portal-doubt-deadline = Der Empfänger hat für die Annahme weniger als einen Tag Zeit: bis { $time }.
 portal-doubt-name =
@@ -275,6 +280,15 @@ portal-attention-open =
     Weg.
 portal-attention-ended =
     Dieses Einschreiben wurde nicht angenommen. Senden Sie es bei Bedarf erneut oder auf anderem Weg.
+portal-bounced =
+    Die Einladung an { $recipient } war nicht zustellbar. Prüfen Sie die Adresse und senden Sie das Einschreiben erneut
+    oder auf anderem Weg.
+portal-bounced-full =
+    Die Einladung war nicht zustellbar, weil das Postfach von { $recipient } voll ist. Senden Sie das Einschreiben
+    später erneut oder auf anderem Weg.
+portal-bounced-refused =
+    Ein Mailserver hat die Einladung an { $recipient } abgewiesen. Stellen Sie das Schreiben auf anderem Weg zu, oder
+    wenden Sie sich an unseren Support.
 portal-attention-replaced = Dieses Schreiben wurde nicht angenommen, aber bereits erneut gesendet.
 portal-dismiss = Als erledigt markieren
 portal-evidence = Nachweise
@@ -318,6 +332,9 @@ portal-withdraw-notify = Empfänger benachrichtigen
 portal-reason = Begründung (optional)
 portal-reason-hint = Die Mitteilung ist eine gewöhnliche, unverschlüsselte E-Mail.
 portal-withdrawing = Der Rückzug wird verarbeitet.
+portal-notice-failed =
+    Das Einschreiben ist zurückgezogen, aber die Mitteilung hat den Empfänger nicht erreicht. Informieren Sie ihn bei
+    Bedarf auf anderem Weg.
 portal-done-sent = Ihr Einschreiben ist unterwegs.
 portal-done-reminded = Die Erinnerung ist unterwegs.
 portal-reminder-limit =

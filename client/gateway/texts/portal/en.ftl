@@ -86,6 +86,8 @@ portal-drafts = Drafts
 portal-no-drafts = You have no drafts
 portal-drafts-kept = Only you can see your drafts. They are deleted 30 days after the last change.
 portal-discard = Delete
+portal-discard-title = Delete this draft?
+portal-discard-meaning = Its text and its files are deleted. This cannot be undone.
 # The next two are unused. They stay so that providers' files that have them still load.
 portal-preview-invitation = 1. The recipient gets this invitation
 portal-preview-mail = 2. After accepting, the recipient sees your mail
@@ -144,6 +146,8 @@ portal-changed = The draft has changed since your review, so it was not sent. Pl
 portal-conflict = This draft has changed in another window, so your entries here have not been saved.
 portal-conflict-show = Show the saved version (new tab)
 portal-conflict-replace = Replace it with this version
+portal-draft-deleted = This draft has been deleted with its files, so your entries here have not been saved.
+portal-draft-restore = Keep my entries as a new draft
 portal-outdated = Your page was out of date, so nothing was changed. Please check the current state.
 portal-doubt-deadline = The recipient has less than a day to accept: until { $time }.
 portal-doubt-name = The sender name looks like another e-mail address, so the invitation will not show it.
@@ -242,6 +246,14 @@ portal-again-check =
 portal-attention-open =
     There is a report on this delivery: see the timeline. If it is urgent, contact the recipient another way.
 portal-attention-ended = This mail was not accepted. You may need to send it again or deliver it another way.
+portal-bounced =
+    The invitation could not be delivered to { $recipient }. Check the address and send the mail again, or deliver it
+    another way.
+portal-bounced-full =
+    The invitation could not be delivered, because the mailbox of { $recipient } is full. Send the mail again later, or
+    deliver it another way.
+portal-bounced-refused =
+    A mail server refused the invitation to { $recipient }. Deliver the letter another way, or contact our support.
 portal-attention-replaced = This mail was not accepted, but has already been sent again.
 portal-dismiss = Mark as handled
 portal-evidence = Evidence
@@ -281,6 +293,8 @@ portal-withdraw-notify = Notify the recipient
 portal-reason = Reason (optional)
 portal-reason-hint = The notice is an ordinary, unencrypted e-mail.
 portal-withdrawing = The withdrawal is being recorded.
+portal-notice-failed =
+    The mail is withdrawn, but the notice did not reach the recipient. If necessary, tell them another way.
 portal-done-sent = Your certified mail is on its way.
 portal-done-reminded = The reminder is on its way.
 portal-reminder-limit = The last reminder was sent on { $time }. The limit is one per hour and ten per mail.

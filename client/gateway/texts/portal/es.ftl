@@ -86,6 +86,8 @@ portal-drafts = Borradores
 portal-no-drafts = No tiene borradores
 portal-drafts-kept = Solo usted ve sus borradores. Se eliminan 30 días después del último cambio.
 portal-discard = Eliminar
+portal-discard-title = ¿Eliminar este borrador?
+portal-discard-meaning = Se eliminarán su texto y sus archivos. Esta acción es irreversible.
 portal-preview-invitation = 1. El destinatario recibe esta invitación
 portal-preview-mail = 2. Tras aceptar, ve su correo
 portal-your-letter = Su carta, que el destinatario ve tras aceptar
@@ -148,6 +150,9 @@ portal-conflict =
     Este borrador se ha modificado en otra ventana, por lo que no se han guardado los datos introducidos aquí.
 portal-conflict-show = Mostrar la versión guardada (nueva pestaña)
 portal-conflict-replace = Sustituirla por esta versión
+portal-draft-deleted =
+    Este borrador se ha eliminado con sus archivos, por lo que no se han guardado los datos introducidos aquí.
+portal-draft-restore = Conservar mis datos como borrador nuevo
 portal-outdated = Su página no estaba actualizada, por lo que no se ha modificado nada. Compruebe el estado actual.
 portal-doubt-deadline = El destinatario tiene menos de un día para aceptar: hasta el { $time }.
 portal-doubt-name = El nombre del remitente parece otra dirección de correo, por lo que no figurará en la invitación.
@@ -251,6 +256,15 @@ portal-again-check =
 portal-attention-open =
     Hay un aviso sobre esta entrega: consulte el historial. Si es urgente, contacte con el destinatario por otra vía.
 portal-attention-ended = Este correo no se ha aceptado. Si es necesario, envíelo de nuevo o por otra vía.
+portal-bounced =
+    No se pudo entregar la invitación a { $recipient }. Compruebe la dirección y envíe el correo de nuevo, o por otra
+    vía.
+portal-bounced-full =
+    No se pudo entregar la invitación porque el buzón de { $recipient } está lleno. Envíe el correo de nuevo más tarde,
+    o por otra vía.
+portal-bounced-refused =
+    Un servidor de correo ha rechazado la invitación a { $recipient }. Envíe la carta por otra vía, o contacte con
+    nuestro soporte.
 portal-attention-replaced = Este correo no se ha aceptado, pero ya se ha enviado de nuevo.
 portal-dismiss = Marcar como resuelto
 portal-evidence = Pruebas
@@ -292,6 +306,8 @@ portal-withdraw-notify = Avisar al destinatario
 portal-reason = Motivo (opcional)
 portal-reason-hint = El aviso es un correo ordinario, sin cifrar.
 portal-withdrawing = Se está registrando la retirada.
+portal-notice-failed =
+    El correo está retirado, pero el aviso no ha llegado al destinatario. Si es necesario, avísele por otra vía.
 portal-done-sent = Su correo certificado está en camino.
 portal-done-reminded = El recordatorio está en camino.
 portal-reminder-limit = El último recordatorio se envió el { $time }. El límite es uno por hora y diez por correo.

@@ -92,6 +92,8 @@ portal-no-drafts = Vous n'avez aucun brouillon
 portal-drafts-kept =
     Vos brouillons ne sont visibles que par vous. Ils sont supprimés 30 jours après la dernière modification.
 portal-discard = Supprimer
+portal-discard-title = Supprimer ce brouillon ?
+portal-discard-meaning = Son texte et ses fichiers seront supprimés. Cette action est irréversible.
 portal-preview-invitation = 1. Le destinataire reçoit cette invitation
 portal-preview-mail = 2. Après acceptation, il voit votre courrier
 portal-your-letter = Votre courrier, que le destinataire voit après acceptation
@@ -158,6 +160,8 @@ portal-changed = Le brouillon a changé depuis votre vérification et n'a pas é
 portal-conflict = Ce brouillon a été modifié dans une autre fenêtre. Vos saisies ici n'ont donc pas été enregistrées.
 portal-conflict-show = Afficher la version enregistrée (nouvel onglet)
 portal-conflict-replace = La remplacer par cette version
+portal-draft-deleted = Ce brouillon a été supprimé avec ses fichiers. Vos saisies ici n'ont donc pas été enregistrées.
+portal-draft-restore = Garder mes saisies comme nouveau brouillon
 portal-outdated = Votre page n'était plus à jour, rien n'a donc été modifié. Veuillez vérifier l'état actuel.
 portal-doubt-deadline = Le destinataire a moins d'un jour pour accepter : jusqu'au { $time }.
 portal-doubt-name =
@@ -266,6 +270,15 @@ portal-attention-open =
     Un signalement concerne cette distribution : voir l'historique. En cas d'urgence, contactez le destinataire
     autrement.
 portal-attention-ended = Ce courrier n'a pas été accepté. Au besoin, renvoyez-le ou utilisez un autre moyen.
+portal-bounced =
+    L'invitation n'a pas pu être remise à { $recipient }. Vérifiez l'adresse et renvoyez le courrier, ou utilisez un
+    autre moyen.
+portal-bounced-full =
+    L'invitation n'a pas pu être remise, car la boîte de { $recipient } est pleine. Renvoyez le courrier plus tard, ou
+    utilisez un autre moyen.
+portal-bounced-refused =
+    Un serveur de messagerie a refusé l'invitation à { $recipient }. Utilisez un autre moyen, ou contactez notre
+    assistance.
 portal-attention-replaced = Ce courrier n'a pas été accepté, mais il a déjà été renvoyé.
 portal-dismiss = Marquer comme traité
 portal-evidence = Preuves
@@ -307,6 +320,8 @@ portal-withdraw-notify = Prévenir le destinataire
 portal-reason = Motif (facultatif)
 portal-reason-hint = L'avis est un e-mail ordinaire, non chiffré.
 portal-withdrawing = Le retrait est en cours d'enregistrement.
+portal-notice-failed =
+    Le courrier est retiré, mais l'avis n'a pas atteint le destinataire. Au besoin, prévenez-le autrement.
 portal-done-sent = Votre recommandé est en route.
 portal-done-reminded = Le rappel est en route.
 portal-reminder-limit =

@@ -86,6 +86,8 @@ portal-drafts = Bozze
 portal-no-drafts = Non ci sono bozze
 portal-drafts-kept = Solo lei vede le sue bozze. Vengono eliminate 30 giorni dopo l'ultima modifica.
 portal-discard = Elimina
+portal-discard-title = Eliminare questa bozza?
+portal-discard-meaning = Il testo e i file saranno eliminati. L'operazione è irreversibile.
 portal-preview-invitation = 1. Il destinatario riceve questo invito
 portal-preview-mail = 2. Dopo l'accettazione vede la sua raccomandata
 portal-your-letter = La sua lettera, che il destinatario vede dopo l'accettazione
@@ -150,6 +152,9 @@ portal-conflict =
     Questa bozza è stata modificata in un'altra finestra, quindi i dati inseriti qui non sono stati salvati.
 portal-conflict-show = Mostra la versione salvata (nuova scheda)
 portal-conflict-replace = Sostituiscila con questa versione
+portal-draft-deleted =
+    Questa bozza è stata eliminata con i suoi file, quindi i dati inseriti qui non sono stati salvati.
+portal-draft-restore = Conserva i miei dati come nuova bozza
 portal-outdated = La pagina non era aggiornata, quindi non è stato modificato nulla. Verifichi lo stato attuale.
 portal-doubt-deadline = Il destinatario ha meno di un giorno per accettare: fino al { $time }.
 portal-doubt-name = Il nome del mittente sembra un altro indirizzo e-mail, quindi non comparirà nell'invito.
@@ -252,6 +257,15 @@ portal-again-check =
 portal-attention-open =
     C'è una segnalazione su questa consegna: veda la cronologia. Se è urgente, contatti il destinatario in altro modo.
 portal-attention-ended = Questa raccomandata non è stata accettata. Se necessario, la invii di nuovo o in altro modo.
+portal-bounced =
+    Impossibile recapitare l'invito a { $recipient }. Verifichi l'indirizzo e invii di nuovo la raccomandata, o la invii
+    in altro modo.
+portal-bounced-full =
+    Impossibile recapitare l'invito, perché la casella di { $recipient } è piena. Invii di nuovo la raccomandata più
+    tardi, o in altro modo.
+portal-bounced-refused =
+    Un server di posta ha rifiutato l'invito a { $recipient }. Invii la lettera in altro modo, o contatti la nostra
+    assistenza.
 portal-attention-replaced = Questa lettera non è stata accettata, ma è già stata inviata di nuovo.
 portal-dismiss = Segna come gestita
 portal-evidence = Prove
@@ -292,6 +306,8 @@ portal-withdraw-notify = Avvisa il destinatario
 portal-reason = Motivo (facoltativo)
 portal-reason-hint = L'avviso è una normale e-mail non cifrata.
 portal-withdrawing = Il ritiro è in corso di registrazione.
+portal-notice-failed =
+    La raccomandata è ritirata, ma l'avviso non ha raggiunto il destinatario. Se necessario, lo informi in altro modo.
 portal-done-sent = La sua raccomandata è in viaggio.
 portal-done-reminded = Il promemoria è in viaggio.
 portal-reminder-limit =

@@ -24,7 +24,7 @@ pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
         TimelineEventKind::Replied => EventKind::ReplyReceived,
         TimelineEventKind::UnknownReport => EventKind::ReportReceived,
         TimelineEventKind::ReminderBounced => EventKind::ReminderBounced,
-        TimelineEventKind::NotificationBounced => return None,
+        TimelineEventKind::NotificationBounced | TimelineEventKind::WithdrawalNoticeFailed => return None,
         TimelineEventKind::CodeFailed => EventKind::CodeFailed,
         TimelineEventKind::SmsFailed => EventKind::SmsFailed,
         TimelineEventKind::LoginFailed => EventKind::LoginFailed,

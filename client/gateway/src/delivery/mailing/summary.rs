@@ -113,7 +113,7 @@ pub(crate) fn notification_address<'m>(
     let should_notify = config.is_customer(&mailing.sender)
         && config.setting(&mailing.sender, |profile| profile.notify) != Some(false);
     // A recipient who is a customer may read the shared mailbox, and must not learn of her letter there.
-    let has_customer_recipient = rows.iter().any(|row| config.is_customer(&row.recipient));
+    let has_customer_recipient = rows.iter().any(|row| config.is_customer(&row.first_letter().recipient));
     (if has_customer_recipient { mailing.author.as_ref() } else { Some(&mailing.sender) })
         .filter(|_| should_notify)
 }
@@ -150,7 +150,11 @@ pub(crate) async fn content_retention_end(
     mailing: &Mailing,
     rows: &[RowProgress],
 ) -> anyhow::Result<Option<Timestamp>> {
-    let first_to_expire = rows.iter().filter_map(|row| row.expires.zip(row.mail.as_deref())).min();
+    let first_to_expire = rows
+        .iter()
+        .map(RowProgress::first_letter)
+        .filter_map(|row| row.expires.zip(row.mail.as_deref()))
+        .min();
     let Some((_, id)) = first_to_expire.filter(|_| mailing.metadata.is_summarized) else { return Ok(None) };
     Ok(gateway.store.mail(id).await?.map(|mail| gateway.config.content_kept_until(&mail)))
 }
@@ -222,7 +226,11 @@ impl Summary<'_> {
             let mut obstacles = Vec::new();
             for row in unreported_rows.iter().take(MAX_LISTED) {
                 let number = texts.format("mailing-row", &[("number", &row.number.to_string())]);
-                let label = format!("{number}, {}", display_address(row.recipient.as_str()));
+                // A colleague may have sent the replacement, from a mailbox that this summary's reader can't see.
+                let label = match row.original {
+                    Some(_) => number,
+                    None => format!("{number}, {}", display_address(row.recipient.as_str())),
+                };
                 obstacles.push((label, self.describe_obstacle(texts, row).await?));
             }
             blocks.extend([paragraph("mailing-summary-news"), TextBlock::Facts(obstacles)]);
@@ -265,7 +273,7 @@ impl Summary<'_> {
         let mut text_ids = BTreeSet::new();
         let mut invalid_pdfs = BTreeSet::new();
         for rows in self.rows.chunks(MAILS_PER_QUERY) {
-            let mails: Vec<_> = rows.iter().filter_map(|row| row.mail.as_deref()).collect();
+            let mails: Vec<_> = rows.iter().filter_map(|row| row.first_letter().mail.as_deref()).collect();
             for Mail { options, .. } in self.gateway.store.mails_by_id(&mails).await? {
                 text_ids.extend(options.is_name_dropped.then_some("portal-doubt-name"));
                 text_ids.extend(options.warnings.iter().map(|warning| warning.text_id()));

@@ -11,7 +11,7 @@ use crate::common::idn::display_address;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
-use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind, sender_label};
+use crate::model::{Mail, Purpose, Stage, TaskOutcome, TimelineEventKind, random_id, sender_label};
 use crate::services::smtp::{self, ReturnPath, SEALED_MARKER_FIELD};
 use crate::storage::files::SpooledBuffer;
 
@@ -39,13 +39,30 @@ pub(super) async fn send_outcome_copy(
         let full_certificate =
             full_certificate.filter(|pdf| pdf.size().is_ok_and(|size| size <= max_pdf_bytes));
         if full_certificate.is_some()
-            && send(gateway, &mail, &texts, compose(full_certificate, "inform-copy-whole")).await?
+            && send(
+                gateway,
+                &mail,
+                &texts,
+                ReturnPath::Ignored,
+                compose(full_certificate, "inform-copy-whole"),
+            )
+            .await?
+            .is_ok()
         {
             return Ok(TaskOutcome::Done);
         }
     }
     let certificate = evidence::certificate_without_content(gateway, &mail).await?;
-    send(gateway, &mail, &texts, compose(certificate, "inform-copy-without-content")).await?;
+    drop(
+        send(
+            gateway,
+            &mail,
+            &texts,
+            ReturnPath::Ignored,
+            compose(certificate, "inform-copy-without-content"),
+        )
+        .await?,
+    );
     Ok(TaskOutcome::Done)
 }
 
@@ -102,7 +119,12 @@ pub(super) async fn notify_of_withdrawal(gateway: &Gateway, mail: Mail) -> anyho
     if !reason.is_empty() {
         message.blocks.push(TextBlock::Facts(vec![(text("inform-withdrawn-reason"), reason.to_owned())]));
     }
-    send(gateway, &mail, &texts, message.with_mail_number(&texts, &mail.exchange)).await?;
+    let (store, return_id) = (&gateway.store, random_id());
+    store.add_return_path(&return_id, &mail.exchange, Purpose::WithdrawalNotice).await?;
+    let message = message.with_mail_number(&texts, &mail.exchange);
+    if let Err(reason) = send(gateway, &mail, &texts, ReturnPath::Invitation(return_id), message).await? {
+        store.add_timeline_entry(&mail.exchange, TimelineEventKind::WithdrawalNoticeFailed, &reason).await?;
+    }
     Ok(TaskOutcome::Done)
 }
 
@@ -127,21 +149,22 @@ fn message_from_sender(gateway: &Gateway, mail: &Mail, to: &Address, subject: St
     }
 }
 
-/// Returns `false` if Postfix rejects the message permanently.
+/// The inner error is the reason for which Postfix rejects the message permanently.
 async fn send(
     gateway: &Gateway,
     mail: &Mail,
     texts: &LocalizedTexts,
+    return_path: ReturnPath,
     message: Message,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Result<(), String>> {
     let ((brand, texts), to) = (gateway.brand_and_texts(mail.customer(), texts.code()), message.to.clone());
     let rendered = spawn_blocking(move || message.write(&brand, &texts)).await??;
-    let from = ReturnPath::Ignored.address(&gateway.config);
+    let from = return_path.address(&gateway.config);
     match gateway.relay.send_for_customer(&mail.sender, Some(&from), &to, rendered).await {
-        Ok(_) => Ok(true),
+        Ok(_) => Ok(Ok(())),
         Err(smtp::Error::Permanent(reason)) => {
             tracing::warn!(mail = mail.id, reason, "Postfix refused a copy or a notice of withdrawal");
-            Ok(false)
+            Ok(Err(reason))
         }
         Err(error) => Err(error.into()),
     }

@@ -5,6 +5,7 @@
 //! | a permanent failure | see [`deliver`]; if the mail is already final, it is reported |
 //! | a failure behind an alias, a delay, a hold | it is reported, and the mail stays open |
 //! | an automatic reply, an unknown report | it is reported, and attached to the notification |
+//! | a spam complaint | it is dropped, since the invitation has arrived |
 //! | a success | it is reported if it comes from the provider's Postfix, and else dropped |
 //!
 //! The bounce of a reminder, a code or a notification is reported, and ends nothing. A report goes to the timeline, the
@@ -29,7 +30,9 @@ use crate::common::metrics;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver;
-use crate::model::{DeliveryReport, Mail, Obstacle, Purpose, Stage, domain, without_secrets};
+use crate::model::{
+    DeliveryReport, Mail, Obstacle, Purpose, Stage, TimelineEventKind, domain, without_secrets,
+};
 use crate::services::smtp::{ReturnPath, dns};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::delivery_reports::NewReport;
@@ -118,6 +121,12 @@ async fn record_report(gateway: &Gateway, return_id: &str, report: SpooledBuffer
         ) if deliver::can_retry(gateway, &mail, attempt, cause).await? => {
             return deliver::handle_bounce(gateway, &mail, attempt, cause, format!("{address}: {reason}"))
                 .await;
+        }
+        (Purpose::WithdrawalNotice, Classification::Failed(reason) | Classification::Held(reason), _) => {
+            store
+                .add_timeline_entry(&mail.exchange, TimelineEventKind::WithdrawalNoticeFailed, reason)
+                .await?;
+            return Ok(true);
         }
         (_, Classification::Failed(_), Some(Cause::Provider)) => metrics::relay_refused(),
         _ => {}

@@ -123,7 +123,7 @@ async fn handle_decision(
     if state == MailState::Accepted
         && (context.delivery.token.is_some() || restore_token_from_proof(context).await?)
     {
-        return begin_reading(context).await;
+        return begin_reading(context, request).await;
     }
     if request == RecipientRequest::Decline && form.sure != "yes" {
         return Ok(confirm_decline_page(context, form));
@@ -161,7 +161,7 @@ async fn handle_decision(
     }
     let final_error_page = |text_id| Ok(notice_page(context, StatusCode::CONFLICT, text_id, &html! {}));
     let (status, text_id) = match result? {
-        AcceptOrDeclineResult::Verdict(Verdict::Released) => return begin_reading(context).await,
+        AcceptOrDeclineResult::Verdict(Verdict::Released) => return begin_reading(context, request).await,
         AcceptOrDeclineResult::Verdict(_) => return Ok(parts::redirect(context, "")),
         AcceptOrDeclineResult::FileLost => return Ok(storage_error_page(context)),
         AcceptOrDeclineResult::CertificateRejected => return final_error_page("fault-certificate-rejected"),
@@ -256,11 +256,17 @@ async fn reject_invalid_code(
     Ok(Some(landing::render(context, status, Some(FormError::Code(problem))).await))
 }
 
-/// Starts an hour's reading session for the authenticated recipient, and redirects to the mail.
-async fn begin_reading(context: &MailPageContext) -> anyhow::Result<Response> {
+/// Starts an hour's reading session for the authenticated recipient, and redirects to the mail. One who asked to
+/// decline is told first that the mail was accepted already.
+async fn begin_reading(context: &MailPageContext, request: RecipientRequest) -> anyhow::Result<Response> {
     let secret = sessions::begin(&context.pickup.gateway.store, &context.delivery.link, context.now).await?;
     let cookie = sessions::cookie(Some(&secret), &context.root_path(), context.pickup.is_https());
-    let mut response = parts::redirect(context, "/mail");
+    let mut response = if request == RecipientRequest::Decline {
+        let link = html! { a.button href=(context.path("/mail")) { (context.translate("code-read")) } };
+        notice_page(context, StatusCode::CONFLICT, "decline-late", &link)
+    } else {
+        parts::redirect(context, "/mail")
+    };
     response.headers_mut().insert(SET_COOKIE, HeaderValue::try_from(cookie)?);
     Ok(response)
 }

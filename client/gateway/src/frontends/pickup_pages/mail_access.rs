@@ -9,7 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 
 use super::opened_mails::{self, OpenedMail};
-use super::parts::{notice_page, storage_error_page};
+use super::parts::{notice_page, redirect, storage_error_page};
 use super::request_context::{MailPageContext, MailState};
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use super::{layout, second_factor};
@@ -36,6 +36,12 @@ impl<E: Into<anyhow::Error>> From<E> for ReadError {
 pub(super) fn or_error_page(context: &MailPageContext, result: Result<Response, ReadError>) -> Response {
     match result {
         Ok(response) => response,
+        // No code can open such a mail, and the landing page says why.
+        Err(ReadError::NoSession)
+            if matches!(context.mail_state(), MailState::Ended(_) | MailState::Undecidable) =>
+        {
+            redirect(context, "")
+        }
         Err(ReadError::NoSession) => {
             let form = html! { form method="post" action=(context.path("/code")) { button { (context.translate("code-send")) } } };
             notice_page(context, StatusCode::FORBIDDEN, "fault-identify", &form)

@@ -138,6 +138,10 @@ impl MailPageContext {
         uri: &Uri,
         headers: &HeaderMap,
     ) -> anyhow::Result<Option<Self>> {
+        // PostgreSQL fails on a NUL in a query.
+        if !link.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Ok(None);
+        }
         let store = &pickup.gateway.store;
         let Some(delivery) = store.delivery(link).await? else { return Ok(None) };
         let sent_mail = store.mail_by_exchange(&delivery.exchange).await?;

@@ -4,7 +4,7 @@
 //! # Guarantees
 //!
 //! - A factor is checked only after the code from the mailbox, so the link alone uses up no attempts and sends no SMS.
-//! - Ten wrong attempts lock it for an hour, never for longer.
+//! - Ten wrong attempts lock it for an hour, never for longer, and the sender is told.
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -81,7 +81,19 @@ pub(super) async fn check(
                 texts.format(wrong_text_id, &[("left", &attempts_left.to_string())]),
             )
         }
-        CodeCheck::LockedOut(until) => context.too_many_attempts("factor-closed", until),
+        CodeCheck::LockedOut(until) => {
+            let reason = match context.second_factor() {
+                Some(SecondFactor::Sms { .. }) => "locked for an hour after ten wrong SMS codes",
+                _ => "locked for an hour after ten wrong passphrases",
+            };
+            context
+                .pickup
+                .gateway
+                .store
+                .add_obstacle(&context.delivery.exchange, Obstacle::Login, reason)
+                .await?;
+            context.too_many_attempts("factor-closed", until)
+        }
     };
     Ok(SecondFactorResult::Pending(factor_form(context, state, form, Some(problem))))
 }

@@ -10,7 +10,7 @@ const part = (input, selector) => find(`#${input.dataset.prefix ?? ""}${selector
 let queue = Promise.resolve();
 let timer;
 let uploads = 0;
-// Whether the draft was saved elsewhere since this form was filled in.
+// Whether the draft was saved or deleted elsewhere since this form was filled in.
 let isOutdated = Boolean(find("#conflict"));
 let isUnsaved = isOutdated;
 let isLeaving = false;
@@ -38,11 +38,14 @@ function post(files, input, progress) {
   request.send(data);
   return new Promise((resolve) => {
     request.onloadend = () => {
-      if (input) {
-        const attached = request.response?.getElementById(part(input, "attached").id);
-        if (attached) part(input, "attached").replaceWith(attached);
-        part(input, "upload").hidden = true;
+      // Another window may have changed the files too.
+      if (input || [200, 409].includes(request.status)) {
+        for (const list of form.querySelectorAll("[id$=attached]")) {
+          const stored = request.response?.getElementById(list.id);
+          if (stored && !stored.isEqualNode(list)) list.replaceWith(stored);
+        }
       }
+      if (input) part(input, "upload").hidden = true;
       find("#revision").value = (request.response?.querySelector("#revision") ?? find("#revision")).value;
       isOutdated = request.status === 409;
       find("#renew").hidden = request.status !== 403;

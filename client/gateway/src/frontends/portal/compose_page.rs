@@ -53,9 +53,11 @@ pub(super) async fn render(
         button.default form="compose" tabindex="-1" aria-hidden="true" {}
         @if let Some(newer) = &version.conflicting_digest {
             p #conflict .actions {
-                a.button.second href=(path) target="_blank" { (user.translate("portal-conflict-show")) }
+                @if !newer.is_empty() {
+                    a.button.second href=(path) target="_blank" { (user.translate("portal-conflict-show")) }
+                }
                 button.second form="compose" formaction={ (path) "?stay=1" } name="replace" value=(newer) {
-                    (user.translate("portal-conflict-replace"))
+                    (user.translate(if newer.is_empty() { "portal-draft-restore" } else { "portal-conflict-replace" }))
                 }
             }
         }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::Read as _;
 
-use fairpost::Address;
 use fairpost::draft::FileKind;
+use fairpost::{Address, Timestamp};
 use futures::future::try_join_all;
 use maud::{Markup, html};
 use tokio::task::spawn_blocking;
@@ -138,7 +138,7 @@ pub(super) async fn has_bounced(user: &User, sender: &Address, recipient: &Addre
         false => AddressOrDomain::Address(sender.clone()),
     };
     let filter = MailFilter { recipient: Some(recipient.clone()), ..MailFilter::default() };
-    let last = Search { owner, filter }.page(user, None, 1).await?.mails.pop();
+    let last = Search { owners: vec![owner], filter }.page(user, None, 1).await?.mails.pop();
     Ok(last.is_some_and(|mail| mail.stage == Stage::Undeliverable))
 }
 
@@ -148,18 +148,31 @@ pub(super) async fn pending_mails_with_subject(
     recipient: &Address,
     subject: &str,
 ) -> Result<Vec<Mail>, Failure> {
-    let mut pending_mails = Vec::new();
-    for owner in user.visible_scopes() {
-        for stage in [Stage::Sealed, Stage::Sent] {
-            let filter = MailFilter {
-                recipient: Some(recipient.clone()),
-                stage: Some(stage),
-                ..MailFilter::default()
-            };
-            pending_mails.extend(user.store().mails_of(&owner, &filter, None, MAX_COMPARED_MAILS).await?);
-        }
+    let mut mails = Vec::new();
+    for stage in [Stage::Sealed, Stage::Sent] {
+        mails.extend(mails_with_subject(user, recipient, subject, stage, None).await?);
     }
-    pending_mails
-        .retain(|mail| mail.is_answerable(user.now) && mail.subject == subject && user.may_see(mail));
-    Ok(pending_mails)
+    mails.retain(|mail| mail.is_answerable(user.now));
+    Ok(mails)
+}
+
+pub(super) async fn mails_with_subject(
+    user: &User,
+    recipient: &Address,
+    subject: &str,
+    stage: Stage,
+    created_from: Option<Timestamp>,
+) -> Result<Vec<Mail>, Failure> {
+    let filter = MailFilter {
+        recipient: Some(recipient.clone()),
+        stage: Some(stage),
+        created_from,
+        ..MailFilter::default()
+    };
+    let mut mails = Vec::new();
+    for owner in user.visible_scopes() {
+        mails.extend(user.store().mails_of(&owner, &filter, None, MAX_COMPARED_MAILS).await?);
+    }
+    mails.retain(|mail| mail.subject == subject && user.may_see(mail));
+    Ok(mails)
 }

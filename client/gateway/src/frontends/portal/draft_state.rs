@@ -10,10 +10,12 @@ use crate::storage::store::portal_drafts::Draft;
 pub(super) const MAX_DRAFTS: i64 = 50;
 
 /// The version of a draft's fields from which a form was filled in.
+#[derive(Default)]
 pub(super) struct Version {
-    /// Their digest. Unlike the draft's revision it ignores the files, which no form replaces.
+    /// Their digest; empty for a draft that is not stored. Unlike the draft's revision it ignores the files, which no
+    /// form replaces.
     pub(super) base_digest: String,
-    /// The digest of the fields that were saved since.
+    /// The digest of the fields that were saved since; empty if the draft was deleted.
     pub(super) conflicting_digest: Option<String>,
 }
 

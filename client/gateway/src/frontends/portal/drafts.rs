@@ -25,7 +25,9 @@ pub(super) async fn new(Extension(user): Extension<User>) -> PageResult {
 }
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
-    let draft = find(&user, &id).await?.unwrap_or_else(|| {
+    let stored_draft = find(&user, &id).await?;
+    let version = stored_draft.as_ref().map(Version::of).unwrap_or_default();
+    let draft = stored_draft.unwrap_or_else(|| {
         let mut draft = blank_draft(&user, id);
         if user.query.is_mailing() {
             draft.fields.0.insert("mailing".to_owned(), "1".to_owned());
@@ -37,7 +39,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     }
     let is_unchanged_since_attempt = draft.progress.revision == draft.changed_at.millis();
     let problems = if is_unchanged_since_attempt { draft.progress.problems.as_slice() } else { &[] };
-    Ok(compose_page::render(&user, StatusCode::OK, &draft, &Version::of(&draft), problems).await)
+    Ok(compose_page::render(&user, StatusCode::OK, &draft, &version, problems).await)
 }
 
 /// Saves the form. Whatever fails, the response has all that was typed.
@@ -133,6 +135,9 @@ async fn store_fields(
                 version.conflicting_digest = Some(stored_digest);
                 return Ok(Some(user.translate("portal-conflict")));
             }
+        } else if !version.base_digest.is_empty() {
+            version.conflicting_digest = Some(String::new());
+            return Ok(Some(user.translate("portal-draft-deleted")));
         } else if was_save_refused {
             return Ok(Some(user.translate_with("portal-too-many-drafts", "limit", MAX_DRAFTS)));
         }
@@ -142,6 +147,25 @@ async fn store_fields(
     }
     *version = form_version;
     Ok(None)
+}
+
+pub(super) async fn confirm_discard(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
+    let Some(draft) = find(&user, &id).await?.filter(|draft| !draft.is_sent) else {
+        return Ok(redirect("/drafts"));
+    };
+    let facts = [
+        ("portal-subject", layout::subject(&user, &sanitized_line(draft.fields.get("subject"), 120))),
+        ("label-to", sanitized_line(draft.fields.get("to"), 120)),
+    ];
+    let content = html! {
+        p { (user.translate("portal-discard-meaning")) }
+        (layout::definition_list(&user, &facts))
+        form.actions method="post" action={ "/drafts/" (id) "/discard?seen=" (draft.changed_at.millis()) } {
+            button.danger { (user.translate("portal-discard")) }
+            a.button.second href="/drafts" { (user.translate("portal-cancel")) }
+        }
+    };
+    Ok(layout::dialog(&user, StatusCode::OK, "portal-discard-title", &content))
 }
 
 pub(super) async fn discard(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
@@ -196,10 +220,7 @@ pub(super) async fn list(Extension(user): Extension<User>) -> PageResult {
                             p.hint { (sanitized_line(draft.fields.get("to"), 120)) }
                             p.hint { (user.texts.date(draft.changed_at)) }
                         }
-                        form method="post"
-                            action={ "/drafts/" (draft.id) "/discard?seen=" (draft.changed_at.millis()) } {
-                            button.second { (user.translate("portal-discard")) }
-                        }
+                        a.button.second href={ "/drafts/" (draft.id) "/discard" } { (user.translate("portal-discard")) }
                     }
                 }
             }

@@ -35,8 +35,9 @@ const APPENDED_COLUMNS: [&str; 4] =
     ["portal-recipient-name", "portal-day-sent", "portal-day-decided", "portal-last-day"];
 
 pub(super) fn requested_search(user: &User) -> Result<Search, Failure> {
-    let search = Search::read(user, &search::scope(user)?).map_err(|_| Failure::BadForm)?;
-    tracing::info!(user = %user.address, of = %search.owner, file = user.uri.path(), "exporting from the portal");
+    let search = Search::read(user, &search::scopes(user)?).map_err(|_| Failure::BadForm)?;
+    let owners: Vec<_> = search.owners.iter().map(ToString::to_string).collect();
+    tracing::info!(user = %user.address, of = %owners.join(" "), file = user.uri.path(), "exporting from the portal");
     Ok(search)
 }
 

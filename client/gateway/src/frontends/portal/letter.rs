@@ -63,7 +63,7 @@ pub(super) fn default_fields(user: &User, sender: &Address) -> Fields {
     let fields = [
         ("from", Some(sender.to_string())),
         ("sender_name", user.session.as_ref().map(|session| session.name.clone())),
-        ("reminders", Some(deadline::reminders_field(user, sender, reminders))),
+        ("reminders", Some(deadline::reminders_field(deadline::default_days(user, sender), reminders))),
         ("factor", required_factor(user, sender).map(str::to_owned)),
         ("confirmer", config.setting(sender, |profile| profile.confirmer.clone())),
         ("language", Some(user.texts.code().to_owned())),

@@ -29,11 +29,13 @@ impl Tab {
     async fn all(user: &User) -> Result<Vec<Self>, Failure> {
         let mut tabs = Vec::new();
         for owner in user.visible_scopes() {
-            let search =
-                Search { owner, filter: MailFilter { needs_attention: true, ..MailFilter::default() } };
+            let search = Search {
+                owners: vec![owner.clone()],
+                filter: MailFilter { needs_attention: true, ..MailFilter::default() },
+            };
             tabs.push(Self {
                 needing_attention: search.page(user, None, MAX_ATTENTION_MAILS).await?,
-                scope: search.owner,
+                scope: owner,
             });
         }
         Ok(tabs)
@@ -52,7 +54,7 @@ impl Tab {
 }
 
 pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
-    let (scope, tabs) = (search::scope(&user)?, Tab::all(&user).await?);
+    let (scopes, tabs) = (search::scopes(&user)?, Tab::all(&user).await?);
     let after = user
         .query
         .get("after")
@@ -60,14 +62,14 @@ pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
         .and_then(|(time, id)| Some((time.parse().ok()?, id.to_owned())));
     let (is_first_page, is_filtered) =
         (after.is_none(), FILTERS.iter().any(|name| user.query.non_empty(name).is_some()));
-    let (SearchPage { mut mails, mut attention_ids, next }, problems) = match Search::read(&user, &scope) {
+    let (SearchPage { mut mails, mut attention_ids, next }, problems) = match Search::read(&user, &scopes) {
         Ok(search) => (search.page(&user, after, PAGE_SIZE).await?, Vec::new()),
         Err(problem) => (SearchPage::default(), vec![problem]),
     };
     let is_start_page = user.query.non_empty("mailbox").is_none();
     let attention_tabs: Vec<_> = tabs
         .iter()
-        .filter(|tab| is_first_page && !is_filtered && (is_start_page || tab.scope == scope))
+        .filter(|tab| is_first_page && !is_filtered && (is_start_page || scopes.contains(&tab.scope)))
         .collect();
     let mut attention_mails: Vec<_> =
         attention_tabs.iter().flat_map(|tab| tab.needing_attention.mails.clone()).collect();
@@ -94,8 +96,11 @@ pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
         }
         @if tabs.len() > 1 {
             nav.tabs aria-label=(user.translate("label-from")) {
+                @if search::all_scopes(&user).len() > 1 {
+                    a href="/" aria-current=[is_start_page.then_some("true")] { (user.translate("portal-all")) }
+                }
                 @for tab in &tabs {
-                    a href=(tab.link("")) aria-current=[(tab.scope == scope).then_some("true")] {
+                    a href=(tab.link("")) aria-current=[(scopes == [tab.scope.clone()]).then_some("true")] {
                         (tab.label(&user))
                         @if !tab.needing_attention.mails.is_empty() {
                             span.mark role="img" aria-label=(user.translate("portal-attention")) { "!" }
@@ -119,7 +124,7 @@ pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
             }
         }
         section.card.flush {
-            @if is_filtered || !is_empty { (filter_form(&user, &scope, &problems, is_filtered)) }
+            @if is_filtered || !is_empty { (filter_form(&user, &scopes, &problems, is_filtered)) }
             @if !mails.is_empty() { (table(&user, &mails, &attention_ids, &replacements)) }
             @if is_empty && is_filtered {
                 .empty {
@@ -149,14 +154,14 @@ pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
     Ok(layout::page(&user, status, &title, &content))
 }
 
-fn filter_form(user: &User, scope: &AddressOrDomain, problems: &[Problem], is_filtered: bool) -> Markup {
+fn filter_form(user: &User, scopes: &[AddressOrDomain], problems: &[Problem], is_filtered: bool) -> Markup {
     let form = FormView { context: user, fields: &user.query, problems };
     let mut statuses = vec![
         (String::new(), user.translate("portal-all")),
         ("attention".to_owned(), user.translate("portal-attention")),
     ];
     statuses.extend(Stage::ALL.map(|stage| (stage.name().to_owned(), layout::status_name(user, stage))));
-    let is_whole_domain = matches!(scope, AddressOrDomain::Domain(_));
+    let is_whole_domain = matches!(scopes, [AddressOrDomain::Domain(_), ..]);
     html! {
         form.filters.firm[is_whole_domain] role="search" action="/" {
             (form.hidden("mailbox"))

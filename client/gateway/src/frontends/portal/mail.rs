@@ -6,6 +6,7 @@ use axum::http::header::REFRESH;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use fairpost::Timestamp;
+use fairpost_mime::dsn::Cause;
 use maud::{Markup, html};
 
 use super::documents::Documents;
@@ -52,7 +53,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let files: Vec<_> =
         mail.options.attachments.files.iter().filter_map(|file| file.name.as_deref()).collect();
     facts.push(("read-files", files.join("\n")));
-    facts.push(("inform-withdrawn-reason", mail.options.withdrawal_notice.clone().unwrap_or_default()));
+    let reason =
+        mail.options.withdrawal_notice.clone().filter(|_| is_withdrawing || mail.stage == Stage::Withdrawn);
+    facts.push(("inform-withdrawn-reason", reason.unwrap_or_default()));
     facts.extend(documents.retention(&user, &mail));
     facts.push(("label-number", reference::mail_number(&mail.exchange).to_owned()));
     // The recipient also needs the second factor to read an accepted mail again.
@@ -69,7 +72,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
                 (send_again::button(&user, &mail))
             }
             @if can_be_accepted && !is_withdrawing {
-                @if mail.may_invite(user.now) {
+                @if mail.may_invite(user.now) && mail.stage == Stage::Sent {
                     form method="post" action={ (path) "/remind" } {
                         button.second { (user.translate("portal-remind")) }
                     }
@@ -85,6 +88,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
             }
         } @else if mail.undecidable_since().is_some() {
             p.warning { (advice) }
+        }
+        @if entries.iter().any(|entry| entry.step == TimelineEventKind::WithdrawalNoticeFailed) {
+            p.warning { (user.translate("portal-notice-failed")) }
         }
         (replacement::links(&user, "note", &replacements))
         @for warning in content_warnings(&user, &mail.options) { p.warning { (warning) } }
@@ -120,6 +126,14 @@ fn attention_advice(user: &User, mail: &Mail, is_replaced: bool) -> String {
     }
     if mail.is_open() && mail.is_link_disabled {
         return user.translate_with("report-link-disabled", "recipient", &mail.recipient);
+    }
+    if mail.stage == Stage::Undeliverable {
+        let id = match Cause::of(&mail.detail) {
+            Cause::MailboxFull => "portal-bounced-full",
+            Cause::Address => "portal-bounced",
+            Cause::Size | Cause::Filter | Cause::Provider => "portal-bounced-refused",
+        };
+        return user.translate_with(id, "recipient", display_address(mail.recipient.as_str()));
     }
     let has_failed = mail.stage.is_end() && mail.stage != Stage::Accepted;
     user.translate(if has_failed { "portal-attention-ended" } else { "portal-attention-open" })

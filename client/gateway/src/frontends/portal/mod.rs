@@ -118,7 +118,7 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
         ("/drafts", get(drafts::list)),
         ("/drafts/{id}", get(drafts::show).post(drafts::save)),
         ("/drafts/{id}/files/{file}", get(drafts::download)),
-        ("/drafts/{id}/discard", post(drafts::discard)),
+        ("/drafts/{id}/discard", get(drafts::confirm_discard).post(drafts::discard)),
         ("/drafts/{id}/preview", get(preview::show)),
         ("/drafts/{id}/send", post(send::send)),
         ("/drafts/{id}/mailing", get(mailing::review::show).post(mailing::review::submit)),

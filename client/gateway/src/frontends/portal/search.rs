@@ -3,6 +3,8 @@
 //! A page is read from an index at a cursor, and nothing is counted, so its cost does not grow with the mailbox. Only
 //! the search for a name or a part of an address reads on until it has filled the page.
 
+use std::cmp::Reverse;
+
 use fairpost::{Timestamp, address};
 use jiff::civil::Date;
 
@@ -16,7 +18,7 @@ pub(super) const FILTERS: [&str; 6] = ["from", "to", "reference", "status", "sin
 
 #[derive(Clone)]
 pub(super) struct Search {
-    pub(super) owner: AddressOrDomain,
+    pub(super) owners: Vec<AddressOrDomain>,
     pub(super) filter: MailFilter,
 }
 
@@ -29,17 +31,26 @@ pub(super) struct SearchPage {
     pub(super) next: Option<Cursor>,
 }
 
-/// The mailbox or domain that the query names, if the user may see it. The default is her first.
-pub(super) fn scope(user: &User) -> Result<AddressOrDomain, Failure> {
-    let name = user.query.get("mailbox");
-    user.visible_scopes()
-        .into_iter()
-        .find(|scope| name.is_empty() || scope.to_string().eq_ignore_ascii_case(name))
-        .ok_or(Failure::NotFound)
+/// The mailbox or domain that the query names, if the user may see it. The default is all that she may see.
+pub(super) fn scopes(user: &User) -> Result<Vec<AddressOrDomain>, Failure> {
+    let Some(name) = user.query.non_empty("mailbox") else { return Ok(all_scopes(user)) };
+    let scope = user.visible_scopes().into_iter().find(|scope| scope.to_string().eq_ignore_ascii_case(name));
+    Ok(vec![scope.ok_or(Failure::NotFound)?])
+}
+
+/// The user's mailboxes and domain, without the mailboxes that are in that domain.
+pub(super) fn all_scopes(user: &User) -> Vec<AddressOrDomain> {
+    let mut scopes = user.visible_scopes();
+    scopes.retain(|scope| {
+        !user.is_manager
+            || matches!(scope, AddressOrDomain::Domain(_))
+            || scope.domain() != domain(&user.address)
+    });
+    scopes
 }
 
 impl Search {
-    pub(super) fn read(user: &User, scope: &AddressOrDomain) -> Result<Self, Problem> {
+    pub(super) fn read(user: &User, scopes: &[AddressOrDomain]) -> Result<Self, Problem> {
         let start_of_day = |name: &str, is_next_day: bool| {
             let read = |text: &str| {
                 let day =
@@ -50,13 +61,14 @@ impl Search {
             let problem = || (name.to_owned(), user.translate("portal-bad-date"));
             user.query.non_empty(name).map(|text| read(text).ok_or_else(problem)).transpose()
         };
-        let owner = match user.query.non_empty("from") {
+        let owners = match user.query.non_empty("from") {
             Some(input) => {
-                let sender = address::read(input).ok().filter(|sender| scope.owns(sender));
+                let sender =
+                    address::read(input).ok().filter(|sender| scopes.iter().any(|scope| scope.owns(sender)));
                 let problem = || ("from".to_owned(), user.translate("portal-bad-colleague"));
-                AddressOrDomain::Address(sender.ok_or_else(problem)?)
+                vec![AddressOrDomain::Address(sender.ok_or_else(problem)?)]
             }
-            None => scope.clone(),
+            None => scopes.to_vec(),
         };
         let recipient = address::read(user.query.get("to")).ok().filter(|to| domain(to).contains('.'));
         let filter = MailFilter {
@@ -70,7 +82,7 @@ impl Search {
             created_from: start_of_day("since", false)?,
             created_before: start_of_day("until", true)?,
         };
-        Ok(Self { owner, filter })
+        Ok(Self { owners, filter })
     }
 
     /// One page of results. Neither its length nor its cursor reveals a mail that the user may not see.
@@ -82,7 +94,13 @@ impl Search {
     ) -> store::Result<SearchPage> {
         let mut mails = Vec::new();
         while mails.len() <= limit as usize {
-            let batch = user.store().mails_of(&self.owner, &self.filter, after, limit + 1).await?;
+            let mut batch = Vec::new();
+            for owner in &self.owners {
+                batch.extend(user.store().mails_of(owner, &self.filter, after.clone(), limit + 1).await?);
+            }
+            batch.sort_by_key(|mail| Reverse(cursor(mail)));
+            batch.dedup_by(|one, other| one.id == other.id);
+            batch.truncate(limit as usize + 1);
             after = batch.get(limit as usize).map(cursor);
             mails.extend(batch.into_iter().filter(|mail| user.may_see(mail)));
             if after.is_none() {

@@ -1,4 +1,4 @@
-//! Makes a new draft of a sent mail, with a fresh deadline.
+//! Makes a new draft of a sent mail, with a fresh period of the same length.
 //!
 //! The draft is from one of the user's own mailboxes. It has all files or does not come about, and it says what else
 //! it could not take over (`tests::letters`).
@@ -51,8 +51,10 @@ pub(super) async fn create(Extension(user): Extension<User>, Path(id): Path<Stri
     let mail = search::find_visible_mail(&user, &id).await?;
     user.require_sender()?;
     let (letter, text_and_files) = stored_letter::read(&user, &mail).await?;
-    let (draft, fields) =
-        (letter::blank_draft(&user, random_id()), copied_fields(&user, &mail, &text_and_files));
+    let (draft, fields) = (
+        letter::blank_draft(&user, random_id()),
+        copied_fields(&user, &mail, &text_and_files, deadline::days_of(&user, &mail)),
+    );
     let outcome = Box::pin(fill_draft(&user, &mail, &draft, fields, letter, text_and_files.files)).await;
     if outcome != Ok(None) {
         user.store().discard_draft(&draft).await?;
@@ -114,9 +116,9 @@ async fn fill_draft(
     store.save_draft(&filled_draft, MAX_DRAFTS).await?.then_some(None).ok_or(Failure::NotFound)
 }
 
-/// The fields of a draft that copies this mail. The `lost_…` fields mark what could not be copied: options, the
-/// recipient's authentication (`lost_check`), or formatting.
-pub(super) fn copied_fields(user: &User, mail: &Mail, text_and_files: &TextAndFiles) -> Fields {
+/// The fields of a draft that copies this mail, with a period of `days`. The `lost_…` fields mark what could not be
+/// copied: options, the recipient's authentication (`lost_check`), or formatting.
+pub(super) fn copied_fields(user: &User, mail: &Mail, text_and_files: &TextAndFiles, days: u64) -> Fields {
     let (options, config) = (&mail.options, &user.gateway().config);
     let sender = user.mailbox(mail.sender.as_str()).unwrap_or(&user.address);
     let mut fields = letter::default_fields(user, sender);
@@ -136,7 +138,8 @@ pub(super) fn copied_fields(user: &User, mail: &Mail, text_and_files: &TextAndFi
     set("language", &mail.language);
     set("reference", options.reference.as_deref().unwrap_or_default());
     set("copy_to", &options.copy_to.join("; "));
-    let reminders = deadline::reminders_field(user, sender, &options.reminders);
+    set("last_day", &deadline::last_day_field(user, sender, days));
+    let reminders = deadline::reminders_field(days, &options.reminders);
     set("reminders", &reminders);
     let are_options_copied = reminders.split_terminator(',').count() == options.reminders.len()
         && options.reply_to.is_none()

@@ -3,13 +3,13 @@
 
 use sqlx::Row as _;
 
-use super::{Result, Store, millis, pad_to_power_of_two, placeholders};
+use super::{Result, Store, mailings, millis, pad_to_power_of_two, placeholders};
 use crate::model::Mail;
 use crate::model::mail_state::HAS_VERDICT;
 
 /// The step in `timeline` whose detail is the id of the mail's replacement. [`Store::timeline`] skips it.
-const REPLACED_STEP: &str = "replaced";
-/// The step that marks that replacement.
+pub(super) const REPLACED_STEP: &str = "replaced";
+/// The step that marks that replacement. Its detail is the id of the first mail in the chain; 0.8.0 left it empty.
 const REPLACEMENT_STEP: &str = "replacement";
 
 /// The SQL value of `attention` for a withdrawn mail: 1 if it is a replacement, whose original is no longer marked.
@@ -47,10 +47,17 @@ impl Store {
     pub(crate) async fn record_replacement(&self, original: &Mail, replacement: &Mail) -> Result<()> {
         let insert_entry = "INSERT INTO timeline (exchange, step, happened, detail) SELECT exchange, $2, $3, $4 FROM \
                     mails WHERE id = $1 ON CONFLICT DO NOTHING";
+        let select =
+            sqlx::query("SELECT detail FROM timeline WHERE exchange = $1 AND step = $2 AND detail <> ''");
+        let first_mail: String =
+            match self.database.fetch_optional(select.bind(&original.exchange).bind(REPLACEMENT_STEP)).await?
+            {
+                Some(row) => row.try_get("detail")?,
+                None => original.id.clone(),
+            };
         let query = |text| sqlx::query(text).bind(original.id.clone());
         let statements = [
             query("UPDATE mails SET attention = 0 WHERE id = $1"),
-            query("UPDATE mailing_rows SET handled = 1 WHERE mail = $1"),
             query(insert_entry)
                 .bind(REPLACED_STEP)
                 .bind(millis(replacement.created))
@@ -59,10 +66,11 @@ impl Store {
                 .bind(replacement.id.clone())
                 .bind(REPLACEMENT_STEP)
                 .bind(millis(replacement.created))
-                .bind(""),
+                .bind(first_mail.clone()),
         ];
         let change = self.database.transact(|connection| {
             Box::pin(async move {
+                mailings::reopen_row(connection, &first_mail).await?;
                 for statement in statements {
                     statement.execute(&mut *connection).await?;
                 }

@@ -19,7 +19,7 @@ pub struct MailFilter {
     pub stage: Option<Stage>,
     /// To this address, in any letter case.
     pub recipient: Option<Address>,
-    /// To an address that contains this, or to a name with these words, in any letter case.
+    /// To an address that contains this, or to a name with these words, in any letter case and without accents.
     pub recipient_part: Option<String>,
     /// With a failure or a report that the sender has not dismissed.
     pub needs_attention: bool,
@@ -125,7 +125,7 @@ impl Store {
             let key = self.reference_key().await?;
             search_terms
                 .iter_mut()
-                .chain(&mut name_terms)
+                .chain(name_terms.iter_mut().flatten())
                 .for_each(|term| *term = key.hash(owner.domain(), term));
         }
         let (source, time_column, id_column) = match search_terms.is_empty() {
@@ -167,11 +167,13 @@ impl Store {
             clause += &format!(" AND {}", has_term(add_parameter(term)));
         }
         if let Some(part) = &filter.recipient_part {
-            let name_condition: Vec<_> =
-                name_terms.iter().map(|term| has_term(add_parameter(term))).collect();
+            let has_word = |terms: &[String; 2]| {
+                format!("({})", terms.each_ref().map(|term| has_term(add_parameter(term))).join(" OR "))
+            };
+            let name_condition: Vec<_> = name_terms.iter().map(has_word).collect();
             let name_condition =
                 if name_condition.is_empty() { "FALSE".to_owned() } else { name_condition.join(" AND ") };
-            let part_index = add_parameter(&part.to_ascii_lowercase());
+            let part_index = add_parameter(&stored_address_part(part));
             // Unlike LIKE, this has no wildcards.
             clause += &format!(
                 " AND (replace(lower(recipient), ${part_index}, '') <> lower(recipient) OR {name_condition})"
@@ -212,6 +214,13 @@ impl Store {
             self.database.fetch_all(values.into_iter().fold(query, |query, value| query.bind(value))).await?;
         rows.iter().map(EventRecord::read).collect()
     }
+}
+
+/// A part of an address as it is stored: in lower case, with the labels of an internationalized domain in ASCII.
+fn stored_address_part(part: &str) -> String {
+    let (local_part, domain) = part.split_at(part.rfind('@').map_or(0, |at| at + 1));
+    let domain = idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_owned());
+    format!("{local_part}{domain}").to_ascii_lowercase()
 }
 
 /// The filter of a list of events, as [`equalities`] returns it.

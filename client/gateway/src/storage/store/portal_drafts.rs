@@ -5,7 +5,7 @@
 //! - Every edit advances a draft's revision. None succeeds while the draft is being sent, or after that.
 //! - A file has a row from before it is written until after it is removed, so a crash leaves none that cleanup misses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use fairpost::{Address, Span, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -220,6 +220,19 @@ impl Store {
         let read =
             |row: &AnyRow| Ok((row.try_get("personal")?, row.try_get::<i64, _>("size")?.unsigned_abs()));
         self.database.fetch_all(query.bind(draft)).await?.iter().map(read).collect()
+    }
+
+    /// The digests of the contents of a mailing's per-recipient files, by their ids. Version 0.5.0 stored none.
+    pub(crate) async fn content_digests(&self, draft: &str) -> Result<HashMap<String, String>> {
+        let query =
+            sqlx::query("SELECT id, personal FROM portal_files WHERE draft = $1 AND personal IS NOT NULL");
+        let mut digests = HashMap::new();
+        for row in self.database.fetch_all(query.bind(draft)).await? {
+            if let Some((_, digest)) = row.try_get::<&str, _>("personal")?.split_once(' ') {
+                digests.insert(row.try_get("id")?, digest.to_owned());
+            }
+        }
+        Ok(digests)
     }
 
     async fn draft_files_where(&self, draft: &str, condition: &'static str) -> Result<Vec<DraftFile>> {

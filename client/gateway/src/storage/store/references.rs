@@ -163,7 +163,7 @@ impl Store {
                     }
                     let mut terms =
                         mail.options.reference.as_deref().map(reference::terms).unwrap_or_default();
-                    terms.extend(reference::name_terms(&mail.options.recipient_name));
+                    terms.extend(reference::name_terms(&mail.options.recipient_name).concat());
                     for term in terms {
                         let insert =
                             sqlx::query(insert).bind(&mail.id).bind(key.hash(domain(&mail.sender), &term));

@@ -1,5 +1,7 @@
 //! Tests that the sender learns of a recipient's failed attempts to answer.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
@@ -8,6 +10,7 @@ use tokio::sync::mpsc::unbounded_channel;
 
 use super::fixture::{GatewayStack, SentMail, input};
 use super::*;
+use crate::model::Task;
 use crate::testing::serve_http;
 
 fn code_in(text: &str) -> String {
@@ -112,4 +115,29 @@ async fn the_twilio_adapter_passes_refusals_on() {
     assert!(failure.is_permanent && failure.reason.contains("no mobile"), "{failure:?}");
     let failure = service.send("+3", "a&b").await.unwrap_err();
     assert!(!failure.is_permanent && !failure.reason.contains("region"), "{failure:?}");
+}
+
+#[tokio::test]
+async fn a_notice_of_withdrawal_that_fails_is_in_the_timeline() {
+    for is_refused in [true, false] {
+        let is_withdrawn = Arc::new(AtomicBool::new(false));
+        let is_refusing = Arc::clone(&is_withdrawn);
+        let script = move |command: &str| match command.starts_with("RCPT TO:<ben@") {
+            true if is_refused && is_refusing.load(Ordering::SeqCst) => Some("550 5.1.1 no such user\r\n"),
+            _ => accept_all(command),
+        };
+        let mut stack = GatewayStack::with_relay("", script).await;
+        let (mail, _) = stack.invite(json!({})).await;
+        is_withdrawn.store(true, Ordering::SeqCst);
+        stack.gateway.store.set_withdrawal_notice(&mail.id, "Wrong date").await.unwrap();
+        stack.set_stage(&mail, Stage::Withdrawn).await;
+        stack.await_task(Task::NotifyWithdrawal { mail: mail.id.clone() }).await;
+        let has_failed = |mail: Value| mail["timeline"].to_string().contains("withdrawal_notice_failed");
+        assert_eq!(has_failed(stack.get_mail(&mail).await), is_refused);
+        if !is_refused {
+            let notice = stack.await_mail("Wrong date").await;
+            assert!(stack.send_report(&notice, &input("tried-and-blocked-code-bounce")).await);
+            assert!(has_failed(stack.get_mail(&mail).await));
+        }
+    }
 }

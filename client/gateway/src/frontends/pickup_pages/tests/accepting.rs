@@ -251,7 +251,8 @@ async fn an_existing_verdict_gets_its_page() {
         assert_eq!(accepted.header("location"), format!("/m/{}", delivery.link));
         let page = browser.get(&format!("/m/{}", delivery.link)).await;
         assert!(page.text().contains(words), "{}", page.text());
-        assert_eq!(browser.get(&format!("/m/{}/mail", delivery.link)).await.status, StatusCode::FORBIDDEN);
+        let reading = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+        assert_eq!(reading.header("location"), format!("/m/{}", delivery.link));
     }
 }
 

@@ -86,6 +86,22 @@ async fn the_mailbox_alone_signs_and_reads_nothing() {
 }
 
 #[tokio::test]
+async fn a_stale_tab_is_told_what_has_happened() {
+    let pickup = PickupGateway::new().await;
+    for (field, is_accepted) in [("Fairpost-Days: 1", true), ("Fairpost-Days: 2", false)] {
+        let mut ben = pickup.recipient(field).await;
+        if is_accepted {
+            ben.accept("").await;
+        }
+        let refusal = format!("code={}&sure=yes", ben.code);
+        let page = ben.browser.post(&format!("/m/{}/refuse", ben.link), &refusal).await;
+        assert_eq!([page.text().contains("declining has no effect"), ben.can_read().await], [is_accepted; 2]);
+        let status = ben.browser.get(&format!("/m/{}/mail", ben.link)).await.status;
+        assert_eq!(status, if is_accepted { StatusCode::OK } else { StatusCode::SEE_OTHER });
+    }
+}
+
+#[tokio::test]
 async fn guessing_closes_the_factor_for_an_hour() {
     let pickup = PickupGateway::new().await;
     let mut ben = pickup.recipient("Fairpost-Passphrase: blue harbour").await;
@@ -96,6 +112,9 @@ async fn guessing_closes_the_factor_for_an_hour() {
     }
     assert_eq!(ben.accept("factor=blue+harbour").await.status, StatusCode::TOO_MANY_REQUESTS);
     assert!(pickup.signed_requests().is_empty());
+    let store = &pickup.gateway.store;
+    let timeline = store.timeline(&store.delivery(&ben.link).await.unwrap().unwrap().exchange).await.unwrap();
+    assert_eq!(timeline.iter().filter(|entry| entry.detail.contains("ten wrong passphrases")).count(), 1);
     let (key, later) = (format!("{}:factor", ben.link), fairpost::now().plus(Span::from_seconds(3601)));
     assert_eq!(
         OneTimeCodes::of(&pickup.gateway).count_attempt(&key, true, later).await.unwrap(),

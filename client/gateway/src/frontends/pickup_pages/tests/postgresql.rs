@@ -17,6 +17,7 @@ async fn gateways_on_postgresql_share_codes_and_sessions() {
     reader.router = pickup.browser().await.router;
     let page = reader.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(page.status == StatusCode::OK && page.text().contains("in June."), "{}", page.text());
+    assert_eq!(reader.get("/m/a%00b").await.status, StatusCode::NOT_FOUND);
 
     // However many guess at once, each try counts.
     let delivery = pickup.deliver(MAIL).await;

@@ -5,6 +5,7 @@
 
 use fairpost::Address;
 
+use crate::common::idn::display_address;
 use crate::frontends::portal::mail::content_warnings;
 use crate::frontends::portal::replacement::{self, Replacements};
 use crate::frontends::portal::visit::{Failure, User};
@@ -21,9 +22,12 @@ pub(super) struct VisibleMailing {
 pub(super) struct RowDetails {
     pub(super) row: RowProgress,
     pub(super) content: RowContent,
+    /// Its current letter.
     pub(super) mail: Option<Mail>,
-    /// Why it was not sent, or that it was handled; otherwise empty.
-    reason: String,
+    /// The mail that the mailing itself made of it.
+    pub(super) first_mail: Option<Mail>,
+    /// What came of a first letter that was replaced, why it was not sent, or that it was handled.
+    reasons: Vec<String>,
     pub(super) replacements: Vec<Mail>,
 }
 
@@ -31,7 +35,7 @@ impl RowDetails {
     /// The reason for its state, and the warnings about its content.
     pub(super) fn notes(&self, user: &User) -> Vec<String> {
         let warnings = self.mail.iter().flat_map(|mail| content_warnings(user, &mail.options));
-        Some(self.reason.clone()).filter(|reason| !reason.is_empty()).into_iter().chain(warnings).collect()
+        self.reasons.iter().cloned().chain(warnings).collect()
     }
 
     /// The mails that replace this row's, and the row's notes, as one CSV cell.
@@ -56,8 +60,9 @@ impl VisibleMailing {
             return Ok(None);
         }
         let author = mailing.author.as_ref().map_or("", Address::as_str);
-        let mut rows = user.store().mailing_progress(&mailing.id).await?;
+        let mut rows = user.store().mailing_progress_with(&mailing.id, |mail| user.may_see(mail)).await?;
         rows.retain(|row| {
+            let row = row.first_letter();
             row.state == RowState::Sent(Stage::Accepted) || !user.must_accept(&row.recipient, author)
         });
         Ok((!rows.is_empty()).then_some(Self { mailing, rows }))
@@ -85,17 +90,26 @@ impl VisibleMailing {
         let Mailing { author, sender, .. } = &self.mailing;
         let is_author = author.as_ref().is_some_and(|author| is_same(author, &user.address));
         if is_author && user.may_send() && user.has_mailbox(sender) {
-            self.count_rows(|state| {
-                self.can_resume(state) && state != RowState::Unsent(UnsentReason::Malware)
-            })
+            self.resumable_rows().count()
         } else {
             0
         }
     }
 
+    pub(super) fn resumable_rows(&self) -> impl Iterator<Item = &RowProgress> {
+        self.rows
+            .iter()
+            .filter(|row| self.can_resume(row.state) && row.state != RowState::Unsent(UnsentReason::Malware))
+    }
+
     pub(super) fn can_be_withdrawn(&self) -> bool {
-        self.count_rows(|state| state.is_undecided() || state.awaits_invitation() || self.can_resume(state))
-            > 0
+        !self.undecided_mails().is_empty()
+            || self.count_rows(|state| state.awaits_invitation() || self.can_resume(state)) > 0
+    }
+
+    /// The ids of the mails without an outcome, with those that were replaced while they were open.
+    pub(super) fn undecided_mails(&self) -> Vec<&str> {
+        self.rows.iter().flat_map(RowProgress::undecided_mails).collect()
     }
 
     pub(super) const fn can_resume(&self, state: RowState) -> bool {
@@ -109,14 +123,25 @@ impl VisibleMailing {
         rows: &[RowProgress],
     ) -> store::Result<Vec<RowDetails>> {
         let numbers: Vec<_> = rows.iter().map(|row| row.number).collect();
-        let ids: Vec<_> = rows.iter().filter_map(|row| row.mail.as_deref()).collect();
+        let ids: Vec<_> = rows.iter().filter_map(|row| row.first_letter().mail.as_deref()).collect();
         let mails = user.store().mails_by_id(&ids).await?;
         let stored_rows = user.store().mailing_rows(&self.mailing.id, &numbers).await?;
         let replacements = Replacements::read(user, &mails).await?;
         let details = stored_rows.into_iter().filter_map(|(stored_row, detail)| {
             let row = rows.iter().find(|row| row.number == stored_row.number)?.clone();
-            let mail = mails.iter().find(|mail| row.mail.as_ref() == Some(&mail.id)).cloned();
-            let replacements = mail.as_ref().map(|mail| replacements.of(mail)).unwrap_or_default();
+            let first_mail =
+                mails.iter().find(|mail| row.first_letter().mail.as_ref() == Some(&mail.id)).cloned();
+            let replacements = first_mail.as_ref().map(|mail| replacements.of(mail)).unwrap_or_default();
+            let mail = first_mail
+                .iter()
+                .chain(&replacements)
+                .find(|mail| row.mail.as_ref() == Some(&mail.id))
+                .cloned();
+            let first_outcome = row.original.as_ref().map(|original| {
+                let (recipient, status) =
+                    (display_address(original.recipient.as_str()), user.translate(original.state.text_id()));
+                user.texts.format("mailing-first-sent", &[("recipient", &recipient), ("status", &status)])
+            });
             let reason = match (row.state, &mail) {
                 (RowState::InvitationHeld(UnsentReason::Stopped), Some(mail)) => {
                     user.translate_with("mailing-held", "time", user.texts.date(held_until(mail)))
@@ -124,10 +149,12 @@ impl VisibleMailing {
                 (RowState::Unsent(reason) | RowState::InvitationHeld(reason), _) => {
                     user.translate_with(&reason.text_id(), "reason", detail)
                 }
-                _ if row.is_handled && replacements.is_empty() => user.translate("mailing-handled"),
+                _ if row.is_handled => user.translate("mailing-handled"),
                 _ => String::new(),
             };
-            Some(RowDetails { row, content: stored_row.content, mail, reason, replacements })
+            let reasons =
+                first_outcome.into_iter().chain([reason]).filter(|reason| !reason.is_empty()).collect();
+            Some(RowDetails { row, content: stored_row.content, mail, first_mail, reasons, replacements })
         });
         Ok(details.collect())
     }

@@ -8,6 +8,7 @@ use futures::future::try_join_all;
 use maud::html;
 
 use super::access::VisibleMailing;
+use super::confirmation::{Questions, repeated_rows};
 use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::frontends::portal::form::{self, FormView, Problem};
 use crate::frontends::portal::visit::{Failure, PageResult, User, redirect};
@@ -47,17 +48,59 @@ pub(in crate::frontends::portal) async fn stop(
     Ok(redirect(&visible_mailing.path()))
 }
 
+/// Continues sending. If other letters have gone to the same people meanwhile, it asks first.
 pub(in crate::frontends::portal) async fn resume(
     Extension(user): Extension<User>,
     Path(id): Path<String>,
+    request: Request,
 ) -> PageResult {
+    let (fields, _) = form::read(request).await?;
     let visible_mailing = VisibleMailing::open(&user, &id).await?;
     let started_at = visible_mailing.mailing.started_at;
-    if visible_mailing.resumable_count(&user) > 0 && user.query.get("seen") == started_at.millis().to_string()
+    if visible_mailing.resumable_count(&user) == 0
+        || user.query.get("seen") != started_at.millis().to_string()
     {
-        user.store().resume_mailing(&id, started_at).await?;
+        return Ok(redirect(&visible_mailing.path()));
     }
+    let numbers: Vec<_> = visible_mailing.resumable_rows().map(|row| row.number).collect();
+    let rows: Vec<_> =
+        user.store().mailing_rows(&id, &numbers).await?.into_iter().map(|(row, _)| row).collect();
+    let mut skipped_rows = Box::pin(repeated_rows(&user, &visible_mailing.mailing, &rows)).await?;
+    let questions = Questions::about_repeated_rows(&user, &skipped_rows);
+    if fields.non_empty("others").is_none() {
+        if !questions.are_confirmed(&fields) {
+            return Ok(resumption_page(&user, &visible_mailing, &questions, rows.len() - skipped_rows.len()));
+        }
+        skipped_rows.clear();
+    }
+    // A held letter that has been replaced stays held.
+    skipped_rows
+        .extend(visible_mailing.rows.iter().filter(|row| row.original.is_some()).map(|row| row.number));
+    user.store().resume_mailing(&id, started_at, skipped_rows).await?;
     Ok(redirect(&visible_mailing.path()))
+}
+
+fn resumption_page(
+    user: &User,
+    visible_mailing: &VisibleMailing,
+    questions: &Questions,
+    other_count: usize,
+) -> Response {
+    let content = html! {
+        form method="post" {
+            (questions.render_with_checkbox(user))
+            .actions {
+                @if other_count > 0 {
+                    button formnovalidate name="others" value="1" {
+                        (user.translate_with("mailing-send-others", "count", other_count))
+                    }
+                }
+                button.second { (user.texts.format_count("mailing-send", visible_mailing.resumable_count(user))) }
+                a.button.second href=(visible_mailing.path()) { (user.translate("portal-cancel")) }
+            }
+        }
+    };
+    layout::dialog(user, StatusCode::OK, "mailing-resume-title", &content)
 }
 
 pub(in crate::frontends::portal) async fn remind(
@@ -65,7 +108,7 @@ pub(in crate::frontends::portal) async fn remind(
     Path(id): Path<String>,
 ) -> PageResult {
     let visible_mailing = VisibleMailing::open(&user, &id).await?;
-    let open_rows = visible_mailing.rows_where(RowState::is_open);
+    let open_rows = visible_mailing.rows_where(RowState::is_invited);
     let mut reminded_count = 0;
     for rows in open_rows.chunks(CONCURRENT_MAILS) {
         let reminders = mails(&user, rows).await?.into_iter().map(|mail| remind_one(&user, mail));
@@ -186,8 +229,8 @@ pub(in crate::frontends::portal) async fn withdraw(
     }
     // Reload: only once the mailing is stopped are all its mails known.
     let visible_mailing = VisibleMailing::open(&user, &id).await?;
-    for rows in visible_mailing.rows_where(RowState::is_undecided).chunks(CONCURRENT_MAILS) {
-        let mails = mails(&user, rows).await?;
+    for ids in visible_mailing.undecided_mails().chunks(CONCURRENT_MAILS) {
+        let mails = user.store().mails_by_id(ids).await?;
         try_join_all(mails.into_iter().map(|mail| withdraw_one(&user, mail, notice))).await?;
     }
     Ok(redirect(&format!("{}?done=withdrawal", visible_mailing.path())))

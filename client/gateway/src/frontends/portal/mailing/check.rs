@@ -69,7 +69,8 @@ impl DraftMailing {
         if let Some(tag) = SmsTag::find(&subject) {
             problems.push(("subject".to_owned(), user.translate_with("portal-bad-sms-tag", "tag", tag.text)));
         }
-        let plan = Plan::new(fields, &per_recipient_files, &files, user.portal.settings.max_bytes);
+        let digests = user.store().content_digests(&draft.id).await?;
+        let plan = Plan::new(fields, &per_recipient_files, &digests, &files, user.portal.settings.max_bytes);
         let limits = [("limit", &*MAX_ROWS.to_string()), ("columns", &MAX_COLUMNS.to_string())];
         match &plan {
             Ok(plan) if !plan.table.rows.is_empty() => {}
@@ -221,6 +222,9 @@ impl DraftMailing {
 fn describe(user: &User, row_error: &RowError) -> String {
     match row_error {
         RowError::StrayQuote => user.translate("mailing-stray-quote"),
+        RowError::UnreadCell(column) => {
+            user.translate_with("mailing-unread-cell", "column", column_name(*column))
+        }
         RowError::NoAddress => user.translate("mailing-no-address"),
         RowError::BadAddress(cell) => user.translate_with("mailing-bad-address", "entry", cell),
         RowError::BadPhone => {

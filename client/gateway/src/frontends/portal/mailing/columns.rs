@@ -1,19 +1,39 @@
 //! Which column of a table is taken for what: a guess from its cells and headings, until the user chooses.
 //!
-//! No guess decides between two columns of addresses or of mobile numbers: that role stays open.
+//! No guess decides between two columns of addresses or of mobile numbers: that role stays open. In a table with
+//! headings, only a heading makes a column the name or the reference.
 
 use std::collections::BTreeSet;
 
-use super::table::{self, Table};
+use super::table::{self, Table, UNREAD_CELL};
+use super::table_file::extension;
 use crate::frontends::portal::session::digest;
 use crate::model::spelling;
 use crate::storage::store::portal_drafts::Fields;
 
-// Each entry matches a whole heading, or the beginning of a word in one.
+// Each entry matches a whole heading, or whole words in one.
 const FIRST_NAME_HEADINGS: &[&str] = &["firstname", "givenname", "forename", "vorname", "prénom"];
-const SURNAME_HEADINGS: &[&str] =
-    &["surname", "lastname", "familyname", "familienname", "nachname", "cognome", "apellido"];
+const SURNAME_HEADINGS: &[&str] = &[
+    "surname",
+    "lastname",
+    "familyname",
+    "familienname",
+    "nachname",
+    "cognome",
+    "apellido",
+    "apellidos",
+    "nomdefamille",
+];
 const NAME_HEADINGS: &[&str] = &["name", "nom", "nome", "nombre"];
+#[rustfmt::skip]
+const PERSON_HEADINGS: &[&str] = &[
+    "recipient", "tenant", "customer", "client", "member", "employee", "empfänger", "empfängername", "mieter",
+    "mieterin", "mietername", "kunde", "kundenname", "mandant", "mitglied", "destinataire", "locataire", "destinatario",
+    "inquilino", "cliente",
+];
+/// The only other words that a heading of names may have: "Property name" is none.
+const NAME_FILLERS: &[&str] =
+    &["full", "of", "the", "s", "des", "der", "du", "de", "del", "complet", "completo"];
 const REFERENCE_HEADINGS: &[&str] = &[
     "ref",
     "réf",
@@ -25,9 +45,29 @@ const REFERENCE_HEADINGS: &[&str] = &[
     "riferimento",
     "zeichen",
     "aktenzeichen",
+    "referenznummer",
+    "filenumber",
+    "fileno",
 ];
-const FILE_HEADINGS: &[&str] =
-    &["filename", "attachment", "datei", "anhang", "fichier", "allegato", "archivo", "adjunto"];
+const FILE_HEADINGS: &[&str] = &[
+    "filename",
+    "attachment",
+    "attachments",
+    "datei",
+    "dateiname",
+    "anhang",
+    "fichier",
+    "allegato",
+    "archivo",
+    "adjunto",
+];
+/// The endings by which a cell is taken for a file's name before that file is added.
+#[rustfmt::skip]
+const FILE_EXTENSIONS: &[&str] = &[
+    "pdf", "doc", "docx", "odt", "rtf", "txt", "xls", "xlsx", "ods", "csv", "ppt", "pptx", "odp", "jpg", "jpeg", "png",
+    "tif", "tiff", "gif", "heic", "zip", "xml", "html", "htm", "eml", "msg", "p7m",
+];
+// These match the beginning of a word, since a column too many among the candidates only causes a question.
 const MOBILE_HEADINGS: &[&str] = &["mobil", "handy", "natel", "sms", "portable", "cell", "móvil"];
 const PHONE_HEADINGS: &[&str] = &["phone", "telef", "teléf", "téléph", "teleph"];
 const EMAIL_HEADINGS: &[&str] = &["email", "courriel"];
@@ -59,8 +99,7 @@ impl Candidates {
             };
             table.column(column).any(has_address) || has_heading(column, EMAIL_HEADINGS) && is_plausible()
         });
-        let has_digits =
-            |column| table.column(column).any(|cell| cell.contains(|letter: char| letter.is_ascii_digit()));
+        let has_digits = |column| table.column(column).any(has_digit);
         let is_mobile = |column| {
             has_heading(column, MOBILE_HEADINGS)
                 && (has_digits(column) || table.column(column).next().is_none())
@@ -105,6 +144,10 @@ impl Columns {
         ]
     }
 
+    pub(super) fn has_role(self, column: usize) -> bool {
+        self.roles().iter().any(|(.., assigned)| *assigned == Some(column))
+    }
+
     pub(super) fn from_fields(fields: &Fields) -> Self {
         let [address, name, surname, reference, file, second_file, phone] =
             Self::default().roles().map(|(role, ..)| fields.get(role).parse().ok());
@@ -135,7 +178,6 @@ impl Columns {
         is_uploaded: impl Fn(&str) -> bool,
     ) -> Self {
         let mut unassigned = UnassignedColumns { table, columns: (0..table.width()).collect() };
-        let has_digit = |cell: &str| cell.contains(|letter: char| letter.is_ascii_digit());
         let Candidates { addresses, phones } = candidates;
         unassigned.columns.retain(|column| !addresses.contains(column) && !phones.contains(column));
         let address = match addresses.as_slice() {
@@ -143,33 +185,55 @@ impl Columns {
             [only] => Some(*only),
             _ => None,
         };
-        let file = unassigned
-            .take_by_cells(&is_uploaded)
-            .or_else(|| unassigned.take_by_cells(&is_file))
-            .or_else(|| unassigned.take_by_heading(FILE_HEADINGS));
-        let second_file =
-            unassigned.take_by_cells(&is_uploaded).or_else(|| unassigned.take_by_cells(&is_file));
+        let [file, second_file] = [(); 2].map(|()| {
+            unassigned
+                .take_by_cells(&is_uploaded)
+                .or_else(|| unassigned.take_by_cells(&is_file))
+                .or_else(|| unassigned.take_by_heading(FILE_HEADINGS))
+                // "File" alone, since "File no." is a reference.
+                .or_else(|| unassigned.take_exact(&["file"]))
+        });
+        unassigned.columns.retain(|column| !has_mostly(table, *column, &is_file));
         let phone = match phones.as_slice() {
-            [] => unassigned
-                .take_by_heading(MOBILE_HEADINGS)
-                .or_else(|| unassigned.take_by_heading(PHONE_HEADINGS)),
+            [] => [MOBILE_HEADINGS, PHONE_HEADINGS].into_iter().find_map(|prefixes| {
+                unassigned.take_first(|column| {
+                    table.headings.get(column).is_some_and(|heading| has_word_prefix(heading, prefixes))
+                })
+            }),
             [only] => Some(*only),
             _ => None,
         };
-        let reference = unassigned.take_by_heading(REFERENCE_HEADINGS);
+        let mut reference = unassigned.take_by_heading(REFERENCE_HEADINGS);
         let surname = unassigned.take_by_heading(SURNAME_HEADINGS);
-        let (name, surname) = match unassigned.take_by_heading(FIRST_NAME_HEADINGS) {
-            Some(first) => (Some(first), surname.or_else(|| unassigned.take_by_heading(NAME_HEADINGS))),
-            None => (unassigned.take_by_heading(NAME_HEADINGS), surname),
+        let (mut name, surname) = match unassigned.take_by_heading(FIRST_NAME_HEADINGS) {
+            Some(first) => (Some(first), surname.or_else(|| unassigned.take_names())),
+            None => (unassigned.take_names(), surname),
         };
-        let name = match (name, surname) {
-            (None, None) => unassigned.take_by_cells(|cell| !has_digit(cell) && !cell.contains('@')),
-            _ => name,
-        };
-        let reference =
-            reference.or_else(|| unassigned.take_by_cells(|cell| has_digit(cell) && !cell.contains('@')));
+        // A title, which has one or two cells, may have been taken for the headings.
+        if table.headings.len() < table.width().min(3) {
+            name = unassigned.take_by_cells(may_be_name);
+            reference = unassigned.take_by_cells(|cell| has_digit(cell) && !cell.contains('@'));
+        }
         Self { address, name, surname, reference, file, second_file, phone }
     }
+}
+
+fn has_digit(cell: &str) -> bool {
+    cell.contains(|letter: char| letter.is_ascii_digit())
+}
+
+pub(super) fn may_be_name(cell: &str) -> bool {
+    !has_digit(cell) && !cell.contains('@') && cell != UNREAD_CELL
+}
+
+pub(super) fn has_file_extension(cell: &str) -> bool {
+    FILE_EXTENSIONS.contains(&extension(cell).as_str())
+}
+
+/// Whether at least half of the column's cells fit.
+pub(super) fn has_mostly(table: &Table, column: usize, fits: impl Fn(&str) -> bool) -> bool {
+    let matching_count = table.column(column).filter(|cell| fits(cell)).count();
+    matching_count > 0 && 2 * matching_count >= table.column(column).count()
 }
 
 fn shape_digest(table: &Table) -> String {
@@ -191,30 +255,58 @@ impl UnassignedColumns<'_> {
         self.columns.take(&column)
     }
 
-    /// Takes the first column in which at least half of the cells fit.
     fn take_by_cells(&mut self, fits: impl Fn(&str) -> bool) -> Option<usize> {
         let table = self.table;
-        self.take_first(|column| {
-            let matching_count = table.column(column).filter(|cell| fits(cell)).count();
-            matching_count > 0 && 2 * matching_count >= table.column(column).count()
-        })
+        self.take_first(|column| has_mostly(table, column, &fits))
     }
 
-    fn take_by_heading(&mut self, words: &[&str]) -> Option<usize> {
+    /// Takes the column whose heading's words fit, unless several do.
+    fn take_only(&mut self, fits: impl Fn(usize, &[String]) -> bool) -> Option<usize> {
+        let has_heading = |column: &usize| {
+            self.table.headings.get(*column).is_some_and(|heading| fits(*column, &heading_words(heading)))
+        };
+        match *self.columns.iter().copied().filter(has_heading).collect::<Vec<_>>() {
+            [only] => self.columns.take(&only),
+            _ => None,
+        }
+    }
+
+    fn take_exact(&mut self, entries: &[&str]) -> Option<usize> {
         let headings = &self.table.headings;
-        let is_exact = |heading: &String| words.contains(&table::lowercase_letters(heading).as_str());
-        self.take_first(|column| headings.get(column).is_some_and(is_exact)).or_else(|| {
-            self.take_first(|column| {
-                headings.get(column).is_some_and(|heading| has_word_prefix(heading, words))
-            })
+        let is_exact = |heading: &String| entries.contains(&table::lowercase_letters(heading).as_str());
+        self.take_first(|column| headings.get(column).is_some_and(is_exact))
+    }
+
+    fn take_by_heading(&mut self, entries: &[&str]) -> Option<usize> {
+        let has_entry = |_, words: &[String]| {
+            words.windows(1).chain(words.windows(2)).any(|run| entries.contains(&run.concat().as_str()))
+        };
+        self.take_exact(entries).or_else(|| self.take_only(has_entry))
+    }
+
+    fn take_names(&mut self) -> Option<usize> {
+        let is_about_names = |words: &[String]| {
+            let mut words =
+                words.iter().map(String::as_str).filter(|word| !NAME_FILLERS.contains(word)).peekable();
+            words.peek().is_some()
+                && words.all(|word| NAME_HEADINGS.contains(&word) || PERSON_HEADINGS.contains(&word))
+        };
+        let table = self.table;
+        // "Tenant" may also head the tenants' numbers.
+        self.take_exact(NAME_HEADINGS).or_else(|| {
+            self.take_only(|column, words| is_about_names(words) && !has_mostly(table, column, has_digit))
         })
     }
 }
 
+fn heading_words(heading: &str) -> Vec<String> {
+    let words = heading.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty());
+    words.map(str::to_lowercase).collect()
+}
+
 /// Whether one of `prefixes` starts at a word of the heading. It may span words, as `lastname` in "Last name".
 fn has_word_prefix(heading: &str, prefixes: &[&str]) -> bool {
-    let words = heading.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty());
-    let words: Vec<_> = words.map(str::to_lowercase).collect();
+    let words = heading_words(heading);
     let letters = words.concat();
     let mut rest = letters.as_str();
     words.iter().any(|word| {

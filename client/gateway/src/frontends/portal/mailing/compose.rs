@@ -27,7 +27,7 @@ pub(in crate::frontends::portal) fn recipients_section(
         .beside {
             div {
                 (form.textarea("table", 9, "mailing-table", Some("mailing-table-hint")))
-                label for="table_file" { (user.translate("mailing-table-file")) }
+                label for="table_file" { (user.translate("mailing-table-upload")) }
                 input #table_file type="file" name="table_file" data-prefix="table-" aria-describedby="table-refusal"
                     data-several=(user.translate("mailing-table-several"));
                 button #table-load .second formaction={ (path) "?stay=1#recipients" } {

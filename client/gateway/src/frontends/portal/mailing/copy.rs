@@ -64,11 +64,14 @@ async fn fields_from_sent_mail(
     visible_mailing: &VisibleMailing,
 ) -> Result<Option<Fields>, Failure> {
     for rows in visible_mailing.rows.chunks(BATCH_SIZE) {
-        for mail in visible_mailing.row_details(user, rows).await?.into_iter().filter_map(|entry| entry.mail)
+        for mail in
+            visible_mailing.row_details(user, rows).await?.into_iter().filter_map(|entry| entry.first_mail)
         {
             if let Some(mut letter) = Box::pin(StoredLetter::open(user.gateway(), &mail)).await? {
                 let text_and_files = spawn_blocking(move || letter.read_text_and_files()).await??;
-                return Ok(Some(send_again::copied_fields(user, &mail, &text_and_files)));
+                let days =
+                    deadline::default_days(user, user.mailbox(mail.sender.as_str()).unwrap_or(&user.address));
+                return Ok(Some(send_again::copied_fields(user, &mail, &text_and_files, days)));
             }
         }
     }
@@ -100,7 +103,10 @@ fn fields_from_letter(user: &User, visible_mailing: &VisibleMailing, letter: &Co
         ("language", Some(letter.language.clone())),
         (
             "reminders",
-            letter.reminders.as_ref().map(|delays| deadline::reminders_field(user, sender, delays)),
+            letter
+                .reminders
+                .as_ref()
+                .map(|delays| deadline::reminders_field(deadline::default_days(user, sender), delays)),
         ),
         ("factor", factor.map(|(name, _)| name)),
         ("confirmer", letter.confirmer.clone()),

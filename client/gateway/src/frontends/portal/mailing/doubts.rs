@@ -1,34 +1,29 @@
 //! What the review warns of: all that a single mail's preview does, and the slips that only a table allows.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use fairpost::Address;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::access::VisibleMailing;
 use super::check::{CONCURRENT_LOOKUPS, DraftMailing, Findings};
 use super::columns::column_name;
+use super::confirmation::{lowercase, similar_mailings};
 use super::personal_files::PerRecipientFiles;
 use super::{table, table_file};
 use crate::common::idn::display_address;
 use crate::delivery::certify_mail::{DailyLimit, SubmissionRejection};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::frontends::portal::{deadline, doubts};
-use crate::model::mailing::{Row, RowState};
-use crate::model::{AddressOrDomain, domain, is_same, sanitized_line};
+use crate::model::mailing::Row;
+use crate::model::{domain, is_same, sanitized_line};
 use crate::storage::store::portal_drafts::Draft;
 
-/// How many of the sender's last mailings are compared with this one.
-const MAX_COMPARED_MAILINGS: u32 = 10;
 /// How many rows or placeholders a warning names.
 const MAX_LISTED_ITEMS: usize = 10;
 const MAX_PLACEHOLDER_CHARS: usize = 100;
 /// German also points guillemets inwards.
 const BRACKETS: [(char, char); 6] = [('{', '}'), ('[', ']'), ('<', '>'), ('«', '»'), ('»', '«'), ('‹', '›')];
-
-/// A recipient in lower case, and a reference.
-type LetterKey = (String, String);
 
 pub(super) async fn add_warnings(
     user: &User,
@@ -88,17 +83,14 @@ pub(super) async fn add_warnings(
             warnings.push(user.translate_with("mailing-doubt-insider", "recipient", recipient));
         }
     }
-    let suspicious_rows = [
-        ("mailing-doubt-phone", rows_sharing_phone_number(&plan.rows)),
-        ("mailing-doubt-sorted", rows_with_mixed_up_files(&plan.rows)),
-    ];
-    for (id, rows) in suspicious_rows.into_iter().filter(|(_, rows)| !rows.is_empty()) {
-        warnings.push(user.translate_with(id, "rows", abridged_list(&rows)));
+    let mixed_up_rows = rows_with_mixed_up_files(&plan.rows);
+    if !mixed_up_rows.is_empty() {
+        warnings.push(user.translate_with("mailing-doubt-sorted", "rows", abridged_list(&mixed_up_rows)));
     }
     if plan.rows.len() > 1 && PerRecipientFiles::of(user, draft).await?.are_all_equal() {
         warnings.push(user.translate("mailing-doubt-equal"));
     }
-    Box::pin(warn_of_duplicates_and_bounces(user, draft_mailing, warnings)).await?;
+    Box::pin(warn_of_twins_and_bounces(user, draft_mailing, warnings)).await?;
     let mut seen_warnings = BTreeSet::new();
     warnings.retain(|warning| seen_warnings.insert(warning.clone()));
     Ok(())
@@ -126,79 +118,32 @@ fn placeholders(text: &str, headings: &[String]) -> Vec<String> {
     fields.into_iter().collect()
 }
 
-fn lowercase(address: &Address) -> String {
-    address.as_str().to_ascii_lowercase()
-}
-
-async fn warn_of_duplicates_and_bounces(
+async fn warn_of_twins_and_bounces(
     user: &User,
     draft_mailing: &DraftMailing,
     warnings: &mut Vec<String>,
 ) -> Result<(), Failure> {
     let DraftMailing { mailing, plan, .. } = draft_mailing;
-    let (sender, subject) = (&mailing.sender, &mailing.metadata.subject);
-    let mut pending_letters = HashSet::<LetterKey>::new();
-    let owner = AddressOrDomain::Address(sender.clone());
-    let earlier_mailings = user.store().mailings_of(&owner, (i64::MAX, ""), MAX_COMPARED_MAILINGS);
-    let mut duplicate_warning = None;
-    for other in earlier_mailings.await?.into_iter().filter(|other| other.metadata.subject == *subject) {
-        let Some(visible_mailing) = VisibleMailing::of(user, other).await? else { continue };
-        let id = if visible_mailing.mailing.author == mailing.author {
-            "mailing-doubt-twin"
-        } else {
-            "mailing-doubt-colleague"
-        };
-        duplicate_warning.get_or_insert_with(|| {
-            user.translate_with(id, "time", user.texts.date(visible_mailing.mailing.created))
-        });
-        // The earlier mailing's waiting rows have no mails yet, so the lookup below would miss them.
-        let waiting_row_numbers: Vec<_> = visible_mailing
-            .rows_where(|state| state == RowState::Waiting)
-            .iter()
-            .map(|row| row.number)
-            .collect();
-        let rows = user.store().mailing_rows(&visible_mailing.mailing.id, &waiting_row_numbers).await?;
-        pending_letters
-            .extend(rows.into_iter().map(|(row, _)| (lowercase(&row.recipient), row.content.reference)));
+    if let Some(VisibleMailing { mailing: other, .. }) = similar_mailings(user, mailing).await?.first() {
+        let id =
+            if other.author == mailing.author { "mailing-doubt-twin" } else { "mailing-doubt-colleague" };
+        warnings.push(user.translate_with(id, "time", user.texts.date(other.created)));
     }
     let recipients: BTreeMap<_, _> =
         plan.rows.iter().map(|row| (lowercase(&row.recipient), &row.recipient)).collect();
     let mut lookups = Vec::new();
     for recipient in recipients.into_values() {
         lookups.push(async move {
-            let pending_mails = doubts::pending_mails_with_subject(user, recipient, subject).await?;
-            Ok::<_, Failure>((recipient, pending_mails, doubts::has_bounced(user, sender, recipient).await?))
+            Ok::<_, Failure>((recipient, doubts::has_bounced(user, &mailing.sender, recipient).await?))
         });
     }
-    let (mut lookups, mut bounced_recipients) =
-        (stream::iter(lookups).buffered(CONCURRENT_LOOKUPS), Vec::new());
-    while let Some((recipient, pending_mails, has_bounced)) = lookups.try_next().await? {
-        let references = pending_mails.into_iter().map(|mail| mail.options.reference.unwrap_or_default());
-        pending_letters.extend(references.map(|reference| (lowercase(recipient), reference)));
-        bounced_recipients.extend(has_bounced.then(|| display_address(recipient.as_str())));
+    let mut lookups = stream::iter(lookups).buffered(CONCURRENT_LOOKUPS);
+    while let Some((recipient, has_bounced)) = lookups.try_next().await? {
+        let warning =
+            || user.translate_with("portal-doubt-bounced", "recipient", display_address(recipient.as_str()));
+        warnings.extend(has_bounced.then(warning));
     }
-    let is_repeated =
-        |row: &&Row| pending_letters.contains(&(lowercase(&row.recipient), row.content.reference.clone()));
-    let repeated_count = plan.rows.iter().filter(is_repeated).count();
-    warnings
-        .extend((repeated_count > 0).then(|| user.texts.format_count("mailing-doubt-open", repeated_count)));
-    warnings.extend(duplicate_warning);
-    warnings.extend(
-        bounced_recipients
-            .iter()
-            .map(|recipient| user.translate_with("portal-doubt-bounced", "recipient", recipient)),
-    );
     Ok(())
-}
-
-/// The rows whose mobile number also gets the codes for another address.
-fn rows_sharing_phone_number(rows: &[Row]) -> Vec<u32> {
-    let mut addresses = HashMap::<_, HashSet<_>>::new();
-    for row in rows.iter().filter(|row| !row.content.phone.is_empty()) {
-        addresses.entry(&row.content.phone).or_default().insert(lowercase(&row.recipient));
-    }
-    let is_shared = |row: &&Row| addresses.get(&row.content.phone).is_some_and(|all| all.len() > 1);
-    rows.iter().filter(is_shared).map(|row| row.number).collect()
 }
 
 /// The rows with a file whose name has another row's reference, but not their own.

@@ -147,7 +147,7 @@ async fn write_evidence(
     for rows in visible_mailing.rows.chunks(BATCH_SIZE) {
         let entries = visible_mailing.row_details(user, rows).await?.into_iter();
         let mails: Vec<_> =
-            entries.flat_map(|entry| entry.mail.into_iter().chain(entry.replacements)).collect();
+            entries.flat_map(|entry| entry.first_mail.into_iter().chain(entry.replacements)).collect();
         archive.add(&mails, &user.store().needing_attention(&mails).await?).await?;
     }
     archive.finish().await

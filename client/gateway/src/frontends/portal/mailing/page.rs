@@ -40,7 +40,7 @@ pub(in crate::frontends::portal) async fn show(
     let entries = visible_mailing.row_details(&user, &page_rows).await?;
     let content_kept_until =
         content_retention_end(user.gateway(), &visible_mailing.mailing, &visible_mailing.rows).await?;
-    let undecided_count = visible_mailing.count_rows(RowState::is_undecided);
+    let undecided_count = visible_mailing.undecided_mails().len();
     let title = &visible_mailing.mailing.metadata.subject;
     let is_changing = visible_mailing.count_rows(RowState::awaits_invitation) > 0
         || undecided_count > 0 && user.query.get("done") == "withdrawal";
@@ -51,7 +51,7 @@ pub(in crate::frontends::portal) async fn show(
             @if user.may_send() {
                 form method="post" action={ (path) "/copy" } { button.second { (user.translate("mailing-copy")) } }
             }
-            @if visible_mailing.count_rows(RowState::is_open) > 0 {
+            @if visible_mailing.count_rows(RowState::is_invited) > 0 {
                 form method="post" action={ (path) "/remind" } { button.second { (user.translate("mailing-remind")) } }
             }
             @if visible_mailing.can_be_withdrawn() {

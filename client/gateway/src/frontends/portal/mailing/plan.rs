@@ -3,12 +3,12 @@
 //! A row gets a file only if a cell is that file's whole name, no other file has that name, and no other row names it
 //! (`tests`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::columns::{Candidates, Columns};
-use super::table::{self, Line, Table, TooLarge};
+use super::columns::{Candidates, Columns, has_file_extension, has_mostly, may_be_name};
+use super::table::{self, Line, Table, TooLarge, UNREAD_CELL};
 use crate::frontends::portal::upload::MAX_FILES;
 use crate::model::mailing::{Row, RowContent, StoredFile};
 use crate::model::{address_list, sanitized_line, spelling};
@@ -21,6 +21,8 @@ const MAX_NAME_CHARS: usize = 79;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RowError {
     StrayQuote,
+    /// In this column, a workbook had neither text nor a whole number.
+    UnreadCell(usize),
     NoAddress,
     BadAddress(String),
     BadPhone,
@@ -44,6 +46,10 @@ pub(super) struct Plan {
     pub(super) columns: Columns,
     /// The roles that several columns could have, each with its candidates. No row is read until the user has chosen.
     pub(super) ambiguous_roles: Vec<(&'static str, Vec<usize>)>,
+    /// The columns of file names that have no role.
+    pub(super) unused_file_columns: Vec<usize>,
+    /// The rows whose address another row has too, with another name.
+    pub(super) rows_sharing_address: Vec<u32>,
     /// The rows without a fault.
     pub(super) rows: Vec<Row>,
     /// By the row's number.
@@ -79,10 +85,11 @@ fn file_cells(line: &Line, columns: Columns) -> Vec<&str> {
 }
 
 impl Plan {
-    /// `max_bytes` is the limit on the files of one mail.
+    /// `content_digests` are by a file's id, and `max_bytes` is the limit on the files of one mail.
     pub(super) fn new(
         fields: &Fields,
         per_recipient_files: &[StoredFile],
+        content_digests: &HashMap<String, String>,
         common_files: &[StoredFile],
         max_bytes: u64,
     ) -> Result<Self, TooLarge> {
@@ -97,7 +104,8 @@ impl Plan {
         };
         let table = Table::read(fields.untrimmed("table"), is_file)?;
         let candidates = Candidates::of(&table, is_file);
-        let guess = Columns::guess(&table, &candidates, is_file, is_uploaded);
+        let is_like_file = |cell: &str| is_file(cell) || has_file_extension(cell);
+        let guess = Columns::guess(&table, &candidates, is_like_file, is_uploaded);
         let mut columns = Columns::decode_saved(fields.get("columns"), &table).unwrap_or(guess);
         let needs_phone = fields.get("factor") == "sms";
         (columns.address, columns.phone) =
@@ -107,13 +115,29 @@ impl Plan {
         ambiguous_roles
             .extend((needs_phone && columns.phone.is_none()).then_some(("phone", candidates.phones)));
         ambiguous_roles.retain(|(_, candidates)| candidates.len() > 1);
+        let file_content =
+            |name: &str| match per_recipient_files_by_key.get(&file_key(name)).map(Vec::as_slice) {
+                Some([file]) => content_digests.get(&file.id).cloned(),
+                _ => None,
+            };
+        let duplicates = find_duplicates(&table, columns, file_content);
         let mut rows_by_file_key = HashMap::<_, Vec<_>>::new();
         for line in &table.rows {
             for cell in file_cells(line, columns) {
-                rows_by_file_key.entry(file_key(cell)).or_default().push(line.number);
+                // A doubled row must not make its file look shared, since the advice for that would send it twice.
+                let rows = rows_by_file_key.entry(file_key(cell)).or_default();
+                rows.extend((!duplicates.contains_key(&line.number)).then_some(line.number));
             }
         }
-        let mut plan = Self { columns, ambiguous_roles, ..Self::default() };
+        let unused_file_columns = (0..table.width())
+            .filter(|column| !columns.has_role(*column) && has_mostly(&table, *column, is_like_file));
+        let mut plan = Self {
+            columns,
+            ambiguous_roles,
+            unused_file_columns: unused_file_columns.collect(),
+            rows_sharing_address: rows_sharing_address(&table, columns),
+            ..Self::default()
+        };
         for file in per_recipient_files {
             let key = file_key(&file.name);
             if !rows_by_file_key.contains_key(&key) {
@@ -133,15 +157,11 @@ impl Plan {
             common_files_by_key,
             rows_by_file_key,
         };
-        let mut first_row_by_letter = HashMap::new();
         for line in table.rows.iter().filter(|_| plan.ambiguous_roles.is_empty()) {
-            let row = matcher.parse_row(line).and_then(|row| {
-                let RowContent { name, reference, files, .. } = row.content.clone();
-                let files: Vec<_> = files.into_iter().map(|file| file.id).collect();
-                let letter = (row.recipient.as_str().to_ascii_lowercase(), name, reference, files);
-                let first = *first_row_by_letter.entry(letter).or_insert(row.number);
-                if first == row.number { Ok(row) } else { Err(vec![RowError::DuplicateOfRow(first)]) }
-            });
+            let row = match duplicates.get(&line.number) {
+                Some(first) => Err(vec![RowError::DuplicateOfRow(*first)]),
+                None => matcher.parse_row(line),
+            };
             match row {
                 Ok(row) => plan.rows.push(row),
                 Err(row_errors) => _ = plan.row_errors.insert(line.number, row_errors),
@@ -150,6 +170,60 @@ impl Plan {
         number_letters(&mut plan.rows);
         Ok(Self { table, ..plan })
     }
+}
+
+fn recipient_name(line: &Line, columns: Columns) -> String {
+    let name =
+        sanitized_line(&[line.cell(columns.name), line.cell(columns.surname)].join(" "), MAX_NAME_CHARS);
+    let address_cell = line.cell(columns.address);
+    match name.is_empty() && table::address(address_cell).is_some() {
+        true => address_list::names(address_cell).into_values().next().unwrap_or_default(),
+        false => name,
+    }
+}
+
+/// The lines that have a valid address, each with that address in lower case.
+fn addressed_lines(table: &Table, columns: Columns) -> impl Iterator<Item = (&Line, String)> {
+    table.rows.iter().filter(|line| !line.has_stray_quote).filter_map(move |line| {
+        Some((line, table::address(line.cell(columns.address))?.as_str().to_ascii_lowercase()))
+    })
+}
+
+/// Maps each row that repeats an earlier one's letter to that row. Files are compared by their content, if it is known.
+fn find_duplicates(
+    table: &Table,
+    columns: Columns,
+    file_content: impl Fn(&str) -> Option<String>,
+) -> HashMap<u32, u32> {
+    let (mut first_rows, mut duplicates) = (HashMap::new(), HashMap::new());
+    for (line, address) in addressed_lines(table, columns) {
+        let files = file_cells(line, columns).into_iter();
+        let mut files: Vec<_> = files.map(|name| file_content(name).ok_or_else(|| file_key(name))).collect();
+        files.sort();
+        let name = spelling::normalize_spelling(&recipient_name(line, columns));
+        let first =
+            *first_rows.entry((address, name, line.cell(columns.reference), files)).or_insert(line.number);
+        let is_readable = line.cell(columns.reference) != UNREAD_CELL;
+        duplicates.extend((first != line.number && is_readable).then_some((line.number, first)));
+    }
+    duplicates
+}
+
+/// Without a column of names, any column that could have them is compared.
+fn rows_sharing_address(table: &Table, columns: Columns) -> Vec<u32> {
+    let has_names = columns.name.or(columns.surname).is_some();
+    let substitutes: Vec<_> = (0..table.width())
+        .filter(|column| !has_names && !columns.has_role(*column) && has_mostly(table, *column, may_be_name))
+        .collect();
+    let lines: Vec<_> = addressed_lines(table, columns).collect();
+    let mut names = HashMap::<_, HashSet<_>>::new();
+    for (line, address) in &lines {
+        let cells: String = substitutes.iter().map(|column| line.cell(Some(*column))).collect();
+        let name = spelling::normalize_spelling(&(recipient_name(line, columns) + &cells));
+        names.entry(address).or_default().extend(Some(name).filter(|name| !name.is_empty()));
+    }
+    let is_shared = |address| names.get(address).is_some_and(|names| names.len() > 1);
+    lines.iter().filter(|(_, address)| is_shared(address)).map(|(line, _)| line.number).collect()
 }
 
 /// Sets `among` to `[position, total]` in the rows of each recipient who gets several letters.
@@ -181,6 +255,14 @@ impl Matcher<'_> {
             return Err(vec![RowError::StrayQuote]);
         }
         let columns = self.columns;
+        let used_columns = columns.roles().into_iter().filter_map(|(.., column)| column);
+        let unread_cells: Vec<_> = used_columns
+            .filter(|column| line.cell(Some(*column)) == UNREAD_CELL)
+            .map(RowError::UnreadCell)
+            .collect();
+        if !unread_cells.is_empty() {
+            return Err(unread_cells);
+        }
         let address_cell = line.cell(columns.address);
         let recipient = table::address(address_cell);
         let mut row_errors = match recipient {
@@ -210,12 +292,7 @@ impl Matcher<'_> {
         ] {
             row_errors.extend(applies.then_some(row_error));
         }
-        let name =
-            sanitized_line(&[line.cell(columns.name), line.cell(columns.surname)].join(" "), MAX_NAME_CHARS);
-        let name = match name.is_empty() && recipient.is_some() {
-            true => address_list::names(address_cell).into_values().next().unwrap_or_default(),
-            false => name,
-        };
+        let name = recipient_name(line, columns);
         let content = RowContent { name, reference, phone: phone.unwrap_or_default(), among: None, files };
         let recipient = recipient.filter(|_| row_errors.is_empty()).ok_or(row_errors)?;
         Ok(Row { number: line.number, recipient, content })

@@ -10,6 +10,7 @@ use maud::{Markup, html};
 
 use super::check::{DraftMailing, Findings};
 use super::columns::{Columns, column_name};
+use super::confirmation::Questions;
 use super::plan::Plan;
 use crate::common::idn::display_address;
 use crate::frontends::portal::compose_page::{self, file_link};
@@ -48,6 +49,7 @@ pub(in crate::frontends::portal) async fn show(
     };
     let mut findings = Box::pin(draft_mailing.check(&user, &draft.fields)).await?;
     Box::pin(super::doubts::add_warnings(&user, &draft, &draft_mailing, &mut findings)).await?;
+    let questions = Box::pin(Questions::at_start(&user, &draft_mailing)).await?;
     let path = format!("/drafts/{id}");
     let DraftMailing { mailing, letter, plan } = &draft_mailing;
     let needs_phone = matches!(letter.factor, Some(SecondFactor::Sms { .. }));
@@ -62,7 +64,7 @@ pub(in crate::frontends::portal) async fn show(
         (super::table_file::render_notes(&user, &draft.fields))
         form.columns method="post" action={ (path) "/mailing" } autocomplete="off" {
             // The Enter key presses a form's first button.
-            button.default tabindex="-1" aria-hidden="true" {}
+            button.default formnovalidate tabindex="-1" aria-hidden="true" {}
             input type="hidden" name="revision" value=(draft.changed_at.millis());
             @if deadline::is_short(&user, &draft.fields) { input type="hidden" name="short" value="1"; }
             div {
@@ -73,7 +75,7 @@ pub(in crate::frontends::portal) async fn show(
                 (preview::letter_card(&user, &path, &mailing.metadata.subject, &letter.text, &letter.files))
                 @if !are_columns_suspect { (columns) }
             }
-            section.card.side { (details(&user, &path, &draft_mailing, &findings)) }
+            section.card.side { (details(&user, &path, &draft_mailing, &findings, &questions)) }
             @if !plan.rows.is_empty() { section #letters .card.flush { (letters(&user, &path, &plan.rows)) } }
         }
     };
@@ -112,7 +114,9 @@ fn files(user: &User, path: &str, title: &str, files: &[StoredFile]) -> Markup {
                     @for file in files {
                         li {
                             (file_link(user, path, file))
-                            button.link name="remove" value=(file.id) { (user.translate("portal-remove")) }
+                            button.link formnovalidate name="remove" value=(file.id) {
+                                (user.translate("portal-remove"))
+                            }
                         }
                     }
                 }
@@ -156,11 +160,17 @@ fn columns(user: &User, plan: &Plan, needs_phone: bool) -> Markup {
                 }
             }
         }
-        .actions { button.second { (user.translate("mailing-apply")) } }
+        .actions { button.second formnovalidate { (user.translate("mailing-apply")) } }
     }
 }
 
-fn details(user: &User, path: &str, draft_mailing: &DraftMailing, findings: &Findings) -> Markup {
+fn details(
+    user: &User,
+    path: &str,
+    draft_mailing: &DraftMailing,
+    findings: &Findings,
+    questions: &Questions,
+) -> Markup {
     let DraftMailing { mailing, letter, plan } = draft_mailing;
     let common_file_names: Vec<_> = letter.files.iter().map(|file| file.name.as_str()).collect();
     let mut facts = vec![
@@ -184,6 +194,7 @@ fn details(user: &User, path: &str, draft_mailing: &DraftMailing, findings: &Fin
     html! {
         h2 { (user.translate("portal-details")) }
         (layout::definition_list(user, &facts))
+        .questions { @if is_ready { (questions.render_with_checkbox(user)) } @else { (questions.render()) } }
         .actions {
             @if is_ready { button name="send" value="1" { (user.texts.format_count("mailing-send", plan.rows.len())) } }
             a.button.second[is_ready]
@@ -260,6 +271,7 @@ pub(in crate::frontends::portal) async fn submit(
     if !is_sending
         || lacks_deadline_warning
         || !Box::pin(draft_mailing.check(&user, &draft.fields)).await?.problems.is_empty()
+        || !Box::pin(Questions::at_start(&user, &draft_mailing)).await?.are_confirmed(&fields)
     {
         return Ok(redirect_to_review(false));
     }

@@ -10,6 +10,8 @@ use crate::model::{read_address_list, sanitized_line};
 
 pub(super) const MAX_ROWS: usize = 1000;
 pub(super) const MAX_COLUMNS: usize = 100;
+/// Stands for a workbook's cell that is neither text nor a whole number.
+pub(super) const UNREAD_CELL: &str = "#?";
 const MAX_HEADING_LINES: usize = 100;
 /// More than any address, name, reference or file name may have.
 const MAX_CELL_CHARS: usize = 400;

@@ -1,18 +1,26 @@
-//! Loads a CSV or TSV file into the table's field, as if its text had been pasted (`tests::mailing::table_file`).
+//! Loads a workbook, or a CSV or TSV file, into the table's field, as if its text had been pasted
+//! (`tests::mailing::table_file`).
 
 use fairpost_mime::mime::charset;
 use maud::{Markup, html};
 use multer::Field;
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
+use super::workbook::{self, Refusal};
 use crate::frontends::portal::visit::{Failure, User};
+use crate::model::sanitized_line;
 use crate::storage::store::portal_drafts::Fields;
 
 /// The hidden fields that say how the table was loaded, each with its text.
-pub(super) const LOAD_NOTE_FIELDS: [(&str, &str); 2] =
-    [("table_loaded", "mailing-table-loaded"), ("table_guessed", "mailing-table-guessed")];
+pub(super) const LOAD_NOTE_FIELDS: [(&str, &str); 3] = [
+    ("table_loaded", "mailing-table-loaded"),
+    ("table_guessed", "mailing-table-guessed"),
+    ("table_workbook", "mailing-workbook-loaded"),
+];
 /// Half of a form's limit, so that the draft can still be saved with its message.
 const MAX_TEXT_BYTES: usize = 1_000_000;
+const MAX_SHEET_NAMES_CHARS: usize = 200;
 const WORKBOOK_EXTENSIONS: [&str; 11] =
     ["xlsx", "xls", "xlsm", "xlsb", "xlt", "xltx", "xltm", "ods", "ots", "fods", "numbers"];
 /// Documents that are text, but no table.
@@ -24,6 +32,9 @@ const WESTERN_CAPITALS: &str = "ÀÁÂÄÇÈÉÊËÍÎÑÓÔÖŒŠÚÜŽ";
 const WESTERN_SIGNS: &str = "€£§°ºª²«»„“”‘–—…©®™±·•";
 /// Other encodings have letters in their places, so these count only in a number or a unit, or on their own.
 const NUMERIC_SIGNS: &str = "¼½¾¹³×÷‰¢¥";
+
+/// Files are read one at a time, since a workbook within the limits can need over 100 MB.
+static READING: Mutex<()> = Mutex::const_new(());
 
 pub(super) fn extension(name: &str) -> String {
     name.rsplit_once('.').unwrap_or_default().1.to_ascii_lowercase()
@@ -50,35 +61,54 @@ pub(in crate::frontends::portal) async fn receive(
     mut part: Field<'static>,
     on_chunk: impl Fn(),
 ) -> Result<Option<String>, Failure> {
-    let not_text = Ok(Some(user.translate("mailing-table-not-text")));
-    let too_large = Ok(Some(user.translate_with(
-        "mailing-table-too-large",
-        "size",
-        user.format_size(MAX_TEXT_BYTES as u64),
-    )));
-    if is_workbook(part.file_name().unwrap_or_default()) {
-        return not_text;
-    }
+    let too_large =
+        || user.translate_with("mailing-table-too-large", "size", user.format_size(MAX_TEXT_BYTES as u64));
+    let describe = |refusal| match refusal {
+        Refusal::Unreadable => user.translate("mailing-table-unreadable"),
+        Refusal::TooLarge => {
+            let [size, unpacked] = [workbook::MAX_FILE_BYTES, workbook::MAX_UNPACKED_BYTES]
+                .map(|bytes| user.format_size(bytes as u64));
+            user.texts.format("mailing-workbook-too-large", &[("size", &size), ("unpacked", &unpacked)])
+        }
+        Refusal::SeveralSheets(names) => user.translate_with(
+            "mailing-workbook-sheets",
+            "sheets",
+            sanitized_line(&names.join(", "), MAX_SHEET_NAMES_CHARS),
+        ),
+    };
     let mut bytes = Vec::new();
     while let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)? {
         on_chunk();
         bytes.extend_from_slice(&chunk);
-        // UTF-16 needs twice the bytes.
-        if bytes.len() > 2 * MAX_TEXT_BYTES {
-            return too_large;
+        match workbook::is_zip(&bytes) {
+            true if bytes.len() > workbook::MAX_FILE_BYTES => return Ok(Some(describe(Refusal::TooLarge))),
+            // UTF-16 needs twice the bytes.
+            false if bytes.len() > 2 * MAX_TEXT_BYTES => return Ok(Some(too_large())),
+            _ => {}
         }
     }
-    let Some((text, is_encoding_guessed)) = spawn_blocking(move || decode(&bytes)).await? else {
-        return not_text;
+    let is_zip = workbook::is_zip(&bytes);
+    let has_workbook_name = is_workbook(part.file_name().unwrap_or_default());
+    let permit = READING.lock().await;
+    let read = move || {
+        let _permit = permit;
+        match is_zip {
+            true => workbook::read(&bytes).map(|text| (text, false)),
+            false => decode(&bytes).filter(|_| !has_workbook_name).ok_or(Refusal::Unreadable),
+        }
+    };
+    let (text, is_encoding_guessed) = match spawn_blocking(read).await? {
+        Ok(table) => table,
+        Err(refusal) => return Ok(Some(describe(refusal))),
     };
     if text.len() > MAX_TEXT_BYTES {
-        return too_large;
+        return Ok(Some(too_large()));
     }
     if text.trim().is_empty() {
         return Ok(Some(user.translate("mailing-table-empty")));
     }
     fields.0.insert("table".to_owned(), text);
-    for ((name, _), applies) in LOAD_NOTE_FIELDS.into_iter().zip([true, is_encoding_guessed]) {
+    for ((name, _), applies) in LOAD_NOTE_FIELDS.into_iter().zip([true, is_encoding_guessed, is_zip]) {
         fields.0.insert(name.to_owned(), if applies { "1" } else { "" }.to_owned());
     }
     Ok(None)

@@ -1,6 +1,6 @@
 //! Tables and their files, without a gateway. `portal::tests::mailing` has the pages and the sending.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use fairpost_hostile::{Target, run};
 use rand::Rng as _;
@@ -18,7 +18,7 @@ fn file(id: &str, name: &str) -> StoredFile {
 }
 
 fn plan(table: &str, files: &[StoredFile]) -> Result<Plan, TooLarge> {
-    Plan::new(&Fields([("table".to_owned(), table.to_owned())].into()), files, &[], 100)
+    Plan::new(&Fields([("table".to_owned(), table.to_owned())].into()), files, &HashMap::new(), &[], 100)
 }
 
 fn row_errors(table: &str, names: &[&str]) -> Vec<(u32, RowError)> {
@@ -97,7 +97,7 @@ fn split_names_and_second_files_are_recognized() {
 }
 
 #[test]
-fn exact_headings_win_and_fragments_begin_words() {
+fn headings_match_by_whole_words() {
     for table in [
         "Name;Anschrift;E-Mail;Referenz\nIda;Weg 1;i@example.net;7/1",
         "Property name;Name;Preferred contact;E-mail;Reference\nSeaview;Ida;email;i@example.net;7/1",
@@ -106,6 +106,36 @@ fn exact_headings_win_and_fragments_begin_words() {
         let content = plan(table, &[]).unwrap().rows.remove(0).content;
         assert_eq!([content.name, content.reference], ["Ida", "7/1"], "{table}");
     }
+}
+
+#[test]
+fn an_unknown_heading_gets_no_role() {
+    for (headings, name) in [
+        ("Property name;Tenant;Refund", "Ida"),
+        ("Property name;Name of the tenant;Tenant no.", "Ida"),
+        ("Property name;Occupier;Refund", ""),
+        ("Customer;Tenant;Refund", ""),
+    ] {
+        let table = format!("E-mail;{headings}\ni@example.net;Seaview;Ida;12");
+        let content = plan(&table, &[]).unwrap().rows.remove(0).content;
+        assert_eq!([content.name, content.reference], [name, ""], "{table}");
+    }
+}
+
+#[test]
+fn file_columns_are_recognized_before_their_files_are_added() {
+    for (table, missing) in [
+        ("E-mail;Letter\na@example.net;notice-1.docx", &["notice-1.docx"][..]),
+        ("E-mail;File\na@example.net;notice-1", &["notice-1"]),
+        ("a@example.net;1.DOCX;2.odt;3.jpg", &["1.DOCX", "2.odt"]),
+        ("E-mail;File no.;Site\na@example.net;2026/1;example.org", &[]),
+    ] {
+        let expected = missing.iter().map(|name| RowError::MissingFile((*name).to_owned()));
+        assert!(row_errors(table, &[]).into_iter().map(|(_, error)| error).eq(expected), "{table}");
+    }
+    let plan =
+        plan("a@example.net;1.doc;2.doc;3.doc", &["1.doc", "2.doc"].map(|name| file(name, name))).unwrap();
+    assert_eq!((&*plan.rows[0].content.reference, plan.unused_file_columns), ("", vec![3]));
 }
 
 #[test]
@@ -136,7 +166,7 @@ fn no_guess_decides_between_two_numbers() {
     ] {
         let table = format!("E-mail;{headings}\na@example.net;+41790000000;{number}");
         let fields = [("table", &*table), ("factor", "sms")].map(|(name, value)| (name.into(), value.into()));
-        let plan = Plan::new(&Fields(fields.into()), &[], &[], 100).unwrap();
+        let plan = Plan::new(&Fields(fields.into()), &[], &HashMap::new(), &[], 100).unwrap();
         assert_eq!([!plan.ambiguous_roles.is_empty(), plan.rows.is_empty()], [is_ambiguous; 2], "{table}");
     }
 }
@@ -169,7 +199,7 @@ fn export(random: &mut StdRng, rows: &[[String; 4]]) -> (String, Vec<u32>) {
     let line = |cells: [&str; 4]| order.map(|column| quote(cells[column])).join(separator);
     let headings = [
         ["E-mail", "Name", "Reference", "File"],
-        ["E-Mail-Adresse", "Mieter", "Wohnung", "Dateiname"],
+        ["E-Mail-Adresse", "Mieter", "Unser Zeichen", "Dateiname"],
         ["Contact", "Nom", "Réf.", "Nom du fichier"],
     ];
     let mut lines =

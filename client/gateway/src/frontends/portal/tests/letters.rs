@@ -33,9 +33,9 @@ async fn a_letter_is_sent_again_with_everything() {
     assert!(!preview.text.contains("copied"), "{preview:?}");
     let again = anna.post(&format!("{draft}/send"), &preview.expect(200, text).revision()).await.mail_path();
     let second = portal.gateway.store.mail_by_exchange(&again["/mails/".len()..]).await.unwrap().unwrap();
-    assert!(second.expires > first.expires);
+    assert_eq!(second.expires, first.expires, "the period keeps its length");
     let [first, second] = [first, second].map(|mut mail| {
-        // These digests cover the deadline and the Message-ID, which are new.
+        // These digests cover the Message-ID, which is new.
         (mail.options.requested, mail.options.letter_sha256) = (None, None);
         (mail.recipient, mail.subject, mail.language, mail.options)
     });
@@ -85,7 +85,7 @@ async fn a_copy_says_what_it_lacks() {
     let carla = portal.log_in("carla@example.org").await;
     for (fields, warning) in [
         ("Fairpost-Passphrase: open sesame\r\nFairpost-Waive: factor", "required an identity check"),
-        ("Fairpost-Days: 14\r\nFairpost-Reminders: 1d, 7d", "Not all options"),
+        ("Fairpost-Days: 14\r\nFairpost-Reminders: 1d, 7d", "value=\"1, 7\""),
         ("Reply-To: desk@example.org", "Not all options"),
     ] {
         let mail = format!("From: carla@example.org\r\n{fields}\r\n\r\nText\r\n");

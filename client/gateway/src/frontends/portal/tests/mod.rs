@@ -17,4 +17,5 @@ mod notices;
 mod sending;
 mod signing_in;
 mod stale_pages;
+mod statements;
 mod unanswered;

@@ -7,7 +7,8 @@ use crate::model::{DeliveryReport, Stage, TimelineEventKind};
 async fn an_older_form_overwrites_nothing() {
     let (_portal, anna) = PortalGateway::with_anna().await;
     let (draft, preview) = anna.compose(&[("text", "Pay 1,000.")], &[("a.txt", "a")]).await;
-    let (tab, list, stay) = (anna.get(&draft).await, anna.get("/drafts").await, format!("{draft}?stay=1"));
+    let (tab, question, stay) =
+        (anna.get(&draft).await, anna.get(&format!("{draft}/discard")).await, format!("{draft}?stay=1"));
     let [old] = tab.revision();
     anna.post(&stay, &[old, ("text", "Pay 10,000.")]).await.expect(200, "Pay 10,000.");
 
@@ -18,7 +19,7 @@ async fn an_older_form_overwrites_nothing() {
     refused.expect_all(409, &["has changed", "typed later", "attach the files"]);
     assert_eq!(refused.revision(), [old], "submitting that page again must not overwrite either");
     anna.post(&draft, &typed[1..]).await.expect(409, "has changed");
-    let discard = format!("{draft}/discard{}", list.between("/discard", "\""));
+    let discard = format!("{draft}/discard{}", question.between("/discard", "\""));
     anna.post(&discard, &[]).await.expect(200, "out of date");
     anna.get(&draft).await.expect_all(200, &["Pay 10,000.", "a.txt"]);
 
@@ -55,4 +56,26 @@ async fn an_old_mail_page_hides_no_news() {
         page = anna.post(&format!("{path}/dismiss{}", page.between("/dismiss", "\"")), &[]).await;
         page.expect(200, expected);
     }
+}
+
+#[tokio::test]
+async fn a_draft_is_deleted_after_a_question_and_its_form_says_so() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let (draft, _) = anna.compose(&[], &[("a.txt", "a")]).await;
+    let (tab, discard) = (anna.get(&draft).await, format!("{draft}/discard"));
+    let list = anna.get("/drafts").await;
+    assert!(!list.expect(200, &format!("href=\"{discard}\"")).text.contains("action=\"/drafts"));
+    let question = anna.get(&discard).await;
+    question.expect_all(200, &["Delete this draft?", "Termination"]);
+    assert_eq!(portal.stored_draft_files(), 1);
+    anna.post(&format!("{discard}{}", question.between("/discard", "\"")), &[])
+        .await
+        .expect(200, "no drafts");
+
+    let (script, typed) = (format!("{draft}?script=1"), [tab.revision()[0], ("text", "typed later")]);
+    let refused = anna.post(&script, &typed).await;
+    assert!(!refused.expect_all(409, &["deleted with its files", "typed later"]).text.contains("a.txt"));
+    assert_eq!(refused.revision(), tab.revision(), "the next autosave must repeat the message");
+    anna.post(&script, &[typed[0], typed[1], ("replace", "")]).await;
+    anna.get(&draft).await.expect(200, "typed later");
 }

@@ -12,7 +12,7 @@ use crate::storage::store::tasks::LEASE;
 use crate::storage::store::{Result, Store, millis, time, withdrawals};
 
 /// No task takes longer, so an older slot belongs to a gateway that has died.
-const SEND_SLOT_TIMEOUT_MILLIS: i64 = 600_000;
+pub(super) const SEND_SLOT_TIMEOUT_MILLIS: i64 = 600_000;
 
 /// The values of `mailing_rows.held`, which keeps back an invitation that has not left.
 #[derive(Clone, Copy)]
@@ -151,9 +151,19 @@ impl Store {
     }
 }
 
-/// Releases the invitations that a stop has held. A running task is not made due, or it would run twice.
-pub(super) async fn release_holds(connection: &mut AnyConnection, id: &str, now: Timestamp) -> Result<()> {
-    let is_stopped = format!("mailing = $1 AND held = {}", Hold::Stopped as i64);
+/// Releases the invitations that a stop has held, except in `skipped_rows`. A running task is not made due, or it would
+/// run twice.
+pub(super) async fn release_holds(
+    connection: &mut AnyConnection,
+    id: &str,
+    skipped_rows: &[u32],
+    now: Timestamp,
+) -> Result<()> {
+    let is_stopped = format!(
+        "mailing = $1 AND held = {} AND number NOT IN ({})",
+        Hold::Stopped as i64,
+        sql_list(skipped_rows)
+    );
     let make_due = format!(
         "UPDATE tasks SET due = $2, {CLEAR_QUEUE_POSITION_SQL} WHERE tries = 0 AND name IN \
          (SELECT {} FROM mailing_rows WHERE {is_stopped} UNION SELECT {} FROM mailing_rows WHERE {is_stopped})",

@@ -26,6 +26,7 @@ pub(super) use brake::{hold_unsent_mails_sql, is_sendable_sql};
 pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
 pub(super) use rows::claim_row;
 pub(crate) use summaries::SummaryState;
+pub(super) use summaries::reopen_row;
 
 const SELECT_MAILINGS: &str = "SELECT id, sender, author, created, started, about, stopped, stopped_by, \
                       CAST(CASE WHEN letter IS NULL THEN 0 ELSE 1 END AS BIGINT) AS has_letter FROM mailings";
@@ -81,18 +82,24 @@ impl Store {
                 for rows in encrypted_rows.chunks(ROWS_PER_INSERT) {
                     rows::insert(connection, &id, rows).await?;
                 }
-                start(connection, &id, Timestamp::EPOCH).await
+                start(connection, &id, Timestamp::EPOCH, &[]).await
             })
         });
         change.await.inspect(|_| self.wake_task_runner())
     }
 
-    /// Queues the unsent rows again. Returns `false` if the mailing was started again since `last_start`.
-    pub(crate) async fn resume_mailing(&self, id: &str, last_start: Timestamp) -> Result<bool> {
+    /// Queues the unsent rows again, except `skipped_rows`. Returns `false` if the mailing was started again since
+    /// `last_start`.
+    pub(crate) async fn resume_mailing(
+        &self,
+        id: &str,
+        last_start: Timestamp,
+        skipped_rows: Vec<u32>,
+    ) -> Result<bool> {
         let id = id.to_owned();
-        let change = self
-            .database
-            .transact(move |connection| Box::pin(async move { start(connection, &id, last_start).await }));
+        let change = self.database.transact(move |connection| {
+            Box::pin(async move { start(connection, &id, last_start, &skipped_rows).await })
+        });
         change.await.inspect(|_| self.wake_task_runner())
     }
 
@@ -164,7 +171,12 @@ impl Store {
 }
 
 /// Starts or resumes a mailing. The start time is in its tasks' names, since an earlier task may be about to end.
-async fn start(connection: &mut AnyConnection, id: &str, last_start: Timestamp) -> Result<bool> {
+async fn start(
+    connection: &mut AnyConnection,
+    id: &str,
+    last_start: Timestamp,
+    skipped_rows: &[u32],
+) -> Result<bool> {
     let now = fairpost::now();
     let started_millis = millis(now).max(millis(last_start) + 1);
     // The summaries begin anew: `watcher` is their task's id, and `told` is what they have reported.
@@ -176,11 +188,14 @@ async fn start(connection: &mut AnyConnection, id: &str, last_start: Timestamp) 
     if update.execute(&mut *connection).await?.rows_affected() == 0 {
         return Ok(false);
     }
-    let requeue = "UPDATE mailing_rows SET state = 'waiting', detail = NULL, failing_since = NULL, told = 0 \
-                   WHERE mailing = $1 AND state NOT IN ('waiting', 'sent', 'withdrawn') \
-                   AND EXISTS (SELECT 1 FROM mailings WHERE id = $1 AND letter IS NOT NULL)";
-    sqlx::query(requeue).bind(id).execute(&mut *connection).await?;
-    brake::release_holds(connection, id, now).await?;
+    let requeue = format!(
+        "UPDATE mailing_rows SET state = 'waiting', detail = NULL, failing_since = NULL, told = 0 \
+         WHERE mailing = $1 AND state NOT IN ('waiting', 'sent', 'withdrawn') AND number NOT IN ({}) \
+         AND EXISTS (SELECT 1 FROM mailings WHERE id = $1 AND letter IS NOT NULL)",
+        rows::sql_list(skipped_rows)
+    );
+    sqlx::query(&requeue).bind(id).execute(&mut *connection).await?;
+    brake::release_holds(connection, id, skipped_rows, now).await?;
     // No row has this number, so its task only queues the first one.
     let first_task =
         Task::SendRow { mailing: id.to_owned(), start: started_millis.unsigned_abs(), number: 0 };

@@ -5,20 +5,51 @@ use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
 use super::Hold;
+use super::brake::SEND_SLOT_TIMEOUT_MILLIS;
 use crate::model::mailing::{Row, RowProgress, RowState, UnsentReason};
 use crate::model::{Mail, Stage};
+use crate::storage::store::attention::REPLACED_STEP;
 use crate::storage::store::{Result, Store, address, decode_error, millis, time};
 
 impl Store {
-    /// The progress of each of a mailing's rows (recipients), in their order. `told` counts the obstacles that
-    /// summaries have reported.
+    /// The progress of each of a mailing's rows (recipients), in their order.
     pub(crate) async fn mailing_progress(&self, id: &str) -> Result<Vec<RowProgress>> {
-        let query = "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.held, r.handled, \
-                     r.downloaded, m.stage, m.expires, m.attention, m.undecidable, m.restored, \
-                     (SELECT MIN(happened) FROM timeline WHERE m.stage = 'expired' AND exchange = m.exchange \
-                     AND step = 'invited') AS invited FROM mailing_rows r \
-                     LEFT JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 ORDER BY r.number";
-        self.database.fetch_all(sqlx::query(query).bind(id)).await?.iter().map(read_progress).collect()
+        self.mailing_progress_with(id, |_| true).await
+    }
+
+    /// Like `mailing_progress`, but follows only the replacements that are visible.
+    pub(crate) async fn mailing_progress_with(
+        &self,
+        id: &str,
+        is_visible: impl Fn(&Mail) -> bool,
+    ) -> Result<Vec<RowProgress>> {
+        // `told` counts the obstacles that summaries have reported.
+        let query = format!(
+            "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.held, r.handled, r.offered, \
+             r.downloaded, m.stage, m.expires, m.attention, m.undecidable, m.restored, \
+             (SELECT MIN(happened) FROM timeline WHERE m.stage = 'expired' AND exchange = m.exchange \
+             AND step = 'invited') AS invited, \
+             (SELECT MIN(exchange) FROM timeline WHERE exchange = m.exchange AND step = '{REPLACED_STEP}') AS replaced \
+             FROM mailing_rows r LEFT JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 ORDER BY r.number"
+        );
+        let mut rows = Vec::new();
+        for stored_row in self.database.fetch_all(sqlx::query(&query).bind(id)).await? {
+            let mut row = read_progress(&stored_row)?;
+            let mut pending = Vec::from_iter(stored_row.try_get::<Option<String>, _>("replaced")?);
+            let mut replacements = Vec::new();
+            while !pending.is_empty() {
+                let copies = self.replacements(&pending).await?.into_iter().map(|(_, copy)| copy);
+                let copies: Vec<_> = copies.filter(&is_visible).collect();
+                pending = copies.iter().map(|copy| copy.exchange.clone()).collect();
+                replacements.extend(copies);
+            }
+            if !replacements.is_empty() {
+                replacements.sort_by_key(|mail| mail.created);
+                row.follow_replacements(&replacements, &self.needing_attention(&replacements).await?);
+            }
+            rows.push(row);
+        }
+        Ok(rows)
     }
 
     /// The rows with these numbers, each with the message of its rejection, which may be empty.
@@ -112,10 +143,14 @@ fn read_progress(row: &AnyRow) -> Result<RowProgress> {
     let is_invited = row.try_get::<Option<i64>, _>("invited")?.is_some();
     let is_restored = row.try_get::<Option<i64>, _>("restored")? == Some(1);
     let needs_attention = row.try_get::<Option<i64>, _>("attention")? == Some(1);
+    let offered_at: Option<i64> = row.try_get("offered")?;
+    let is_at_relay = offered_at.is_some_and(|at| millis(fairpost::now()) < at + SEND_SLOT_TIMEOUT_MILLIS);
     let state = match row.try_get::<&str, _>("state")? {
         "waiting" => RowState::Waiting,
         "sent" => match Stage::from_name(row.try_get("stage")?).ok_or_else(|| decode_error("stage"))? {
             stage if is_undecidable && !stage.is_end() => RowState::Undecidable,
+            // No stop holds an invitation that is being handed over.
+            Stage::Sealed if is_at_relay && !is_restored => RowState::Sent(Stage::Sealed),
             Stage::Sealed if hold == Hold::Stopped as i64 => RowState::InvitationHeld(if is_restored {
                 UnsentReason::RestoredFromBackup
             } else {
@@ -148,6 +183,8 @@ fn read_progress(row: &AnyRow) -> Result<RowProgress> {
             && (!needs_attention || row.try_get::<i64, _>("handled")? == 1),
         report_count: row.try_get("reports")?,
         reported_obstacles: row.try_get("told")?,
+        original: None,
+        other_open_mails: Vec::new(),
     })
 }
 

@@ -96,6 +96,19 @@ impl Store {
     }
 }
 
+/// Begins the row of this mail anew, if it has one, because a replacement is its letter now. The mailing gets another
+/// last summary.
+pub(in crate::storage::store) async fn reopen_row(connection: &mut AnyConnection, mail: &str) -> Result<()> {
+    let select = sqlx::query("SELECT mailing FROM mailing_rows WHERE mail = $1").bind(mail);
+    let Some(row) = select.fetch_optional(&mut *connection).await? else { return Ok(()) };
+    let id: String = row.try_get("mailing")?;
+    ensure_summary_task(connection, &id, fairpost::now()).await?;
+    let reopen = sqlx::query("UPDATE mailings SET told = $2 WHERE id = $1 AND told > $2");
+    reopen.bind(&id).bind(Phase::Open as i64).execute(&mut *connection).await?;
+    let reset = "UPDATE mailing_rows SET handled = 1, downloaded = 0, told = reports WHERE mail = $1";
+    sqlx::query(reset).bind(mail).execute(connection).await.map(drop)
+}
+
 /// Keeps the mailing's summary task from ending, or queues a new one. `watcher` is that task's id, or 0 without one.
 pub(super) async fn ensure_summary_task(
     connection: &mut AnyConnection,

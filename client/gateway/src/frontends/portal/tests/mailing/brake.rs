@@ -119,7 +119,7 @@ async fn a_withdrawal_ends_the_mailing() {
     let store = portal.gateway.store.clone();
     let started = store.mailing(id(&path)).await.unwrap().unwrap().started_at;
     portal.log_in(MANAGER).await.post(&format!("{path}/withdraw"), &[("reason", "Mixed <up>")]).await;
-    assert!(!store.resume_mailing(id(&path), started).await.unwrap());
+    assert!(!store.resume_mailing(id(&path), started, Vec::new()).await.unwrap());
     let page = anna.post(&format!("{path}/stop"), &[]).await;
     page.expect_all(200, &["manager@example.org withdrew", "Reason: Mixed &lt;up&gt;"]);
     assert!(

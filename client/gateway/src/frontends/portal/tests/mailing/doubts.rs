@@ -62,7 +62,7 @@ async fn a_colleagues_letters_and_bounces_are_named() {
     let path = start(&portal.log_in(CLERK).await, &recipients[..3], &from).await;
     portal.set_stage(&send(&portal.gateway, &path, 1..=2).await[1], Stage::Undeliverable).await;
     let review = prepare(&partner, &recipients, &from).await;
-    review.expect_all(200, &["2 of these letters are already", "A colleague already started"]);
+    review.expect_all(200, &["or was accepted: 1, 3.", "A colleague already started"]);
     assert_eq!(review.expect(200, "The last mail to ida@").text.matches("The last mail to").count(), 1);
 }
 

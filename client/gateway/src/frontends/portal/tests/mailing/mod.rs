@@ -2,6 +2,7 @@
 
 mod access;
 mod brake;
+mod confirmations;
 mod copies;
 mod doubts;
 mod malware;
@@ -11,6 +12,7 @@ mod replacements;
 mod review;
 mod storage;
 mod table_file;
+mod workbook;
 
 use fairpost::Span;
 use mail_parser::MessageParser;
@@ -45,8 +47,15 @@ async fn prepare(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> P
     submit(browser, &browser.get("/new").await.path, &[&[("table", &*table)], fields].concat(), &files).await
 }
 
+/// The box that confirms a page's questions, ticked.
+fn confirmation(page: &Page) -> (&str, &str) {
+    let value =
+        page.text.split_once("name=\"confirmed\" value=\"").and_then(|(_, rest)| rest.split('"').next());
+    ("confirmed", value.unwrap_or_default())
+}
+
 async fn press_send(browser: &Browser, review: &Page) -> Page {
-    browser.post(&review.path, &[review.revision()[0], ("send", "1")]).await
+    browser.post(&review.path, &[review.revision()[0], ("send", "1"), confirmation(review)]).await
 }
 
 /// Starts a mailing, and returns the path of its page.
@@ -80,7 +89,11 @@ async fn send(gateway: &Gateway, path: &str, numbers: impl IntoIterator<Item = u
 
 async fn resume(browser: &Browser, path: &str) {
     if let Some((_, rest)) = browser.get(path).await.text.split_once("/resume") {
-        browser.post(&format!("{path}/resume{}", rest.split('"').next().unwrap()), &[]).await;
+        let action = format!("{path}/resume{}", rest.split('"').next().unwrap());
+        let page = browser.post(&action, &[]).await;
+        if page.path == action {
+            browser.post(&action, &[confirmation(&page)]).await;
+        }
     }
 }
 

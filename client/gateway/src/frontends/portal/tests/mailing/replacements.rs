@@ -1,8 +1,8 @@
 //! Letters that were sent again, and so need no paper.
 
 use super::super::fixture::{ANNA, BEN, Browser, MANAGER, PortalGateway, address};
-use super::{Pairs, send, start};
-use crate::model::{Mail, Stage};
+use super::{Pairs, resume, run_watcher, send, start};
+use crate::model::{Mail, Stage, Task};
 use crate::testing::{postgres, unpack_zip};
 
 const OLA: &str = "ola@example.net";
@@ -53,9 +53,7 @@ async fn check_replacement(portal: PortalGateway) {
         assert!(!anna.get(page).await.expect(200, &remark).text.contains("You may need"));
     }
     anna.get("/export.csv").await.expect_all(200, &[",Remark\r\n", &format!(",\"{remark}\"\r\n")]);
-    for (zip, list, lines) in
-        [("paper", "index.csv", 2), ("certificates", "mailing.csv", 2), ("certificates", "index.csv", 4)]
-    {
+    for (zip, list, lines) in [("certificates", "mailing.csv", 2), ("certificates", "index.csv", 4)] {
         let files = unpack_zip(&anna.get(&format!("{path}/{zip}.zip")).await.bytes, 0);
         let list = String::from_utf8_lossy(&files[list]);
         assert!(list.contains(&remark) && list.lines().count() == lines, "{list}");
@@ -149,5 +147,70 @@ async fn a_form_letter_replaces_only_a_bounced_one() {
         portal.set_stage(&copy, Stage::Withdrawn).await;
         let marked = portal.gateway.store.needing_attention(&[mail.clone(), copy.clone()]).await.unwrap();
         assert_eq!(marked, [if is_replaced { copy.id } else { mail.id }]);
+    }
+}
+
+#[tokio::test]
+async fn counts_buttons_and_summaries_follow_the_replacement() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let store = &portal.gateway.store;
+    let path = start(&anna, &[BEN], &[]).await;
+    let first = send(&portal.gateway, &path, [1]).await.remove(0);
+    portal.set_stage(&first, Stage::Undeliverable).await;
+    assert!(run_watcher(&portal, &path, ANNA, 0).await.contains("Mailing finished"));
+
+    let mut replaced = first;
+    for _ in 0..2 {
+        let (copy, _) = send_again(&portal, &anna, &replaced, &[], Some(true)).await;
+        portal.set_stage(&copy, Stage::Sent).await;
+        assert_eq!(run_watcher(&portal, &path, ANNA, 60).await, "");
+        let page = anna.post(&format!("{path}/remind"), &[]).await;
+        page.expect_all(
+            200,
+            &["1 reminder is", "<b>1</b> Awaiting", &format!("First sent to {BEN} (Undeliverable)")],
+        );
+        assert!(store.has_task(&Task::Remind { mail: copy.id.clone(), number: 5 }).await.unwrap());
+
+        portal.set_stage(&copy, Stage::Expired).await;
+        assert!(run_watcher(&portal, &path, ANNA, 120).await.contains("Mailing finished"));
+        let dismiss = format!("{path}/dismiss?seen=1&open=1");
+        anna.post(&dismiss, &[]).await.expect(200, "Nothing was marked");
+        assert!(is_printed(&anna, &path).await);
+        replaced = copy;
+    }
+    anna.post(&format!("{path}/dismiss?seen=1&open=1"), &[]).await.expect(200, "Handled");
+    assert!(!is_printed(&anna, &path).await);
+}
+
+#[tokio::test]
+async fn a_withdrawal_reaches_a_replacement_and_its_open_original() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let store = &portal.gateway.store;
+    let path = start(&anna, &[BEN], &[]).await;
+    let first = send(&portal.gateway, &path, [1]).await.remove(0);
+    portal.set_stage(&first, Stage::Sent).await;
+    let (copy, _) = send_again(&portal, &anna, &first, &[], Some(true)).await;
+    portal.set_stage(&copy, Stage::Sent).await;
+    anna.post(&format!("{path}/remind"), &[]).await.expect(200, "1 reminder is");
+    assert!(!store.has_task(&Task::Remind { mail: first.id.clone(), number: 5 }).await.unwrap());
+    anna.post(&format!("{path}/withdraw"), &[]).await;
+    for mail in [&copy, &first] {
+        assert!(!run_watcher(&portal, &path, ANNA, 0).await.contains("Mailing finished"));
+        assert!(store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await.unwrap());
+        portal.set_stage(mail, Stage::Withdrawn).await;
+    }
+    assert!(run_watcher(&portal, &path, ANNA, 0).await.contains("Mailing finished"));
+}
+
+#[tokio::test]
+async fn continuing_does_not_send_a_replaced_letter() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let path = start(&anna, &[BEN, "ida@example.net"], &[]).await;
+    let mails = send(&portal.gateway, &path, 1..=2).await;
+    anna.post(&format!("{path}/stop"), &[]).await;
+    send_again(&portal, &anna, &mails[0], &[], Some(true)).await;
+    resume(&anna, &path).await;
+    for (mail, is_held) in mails.iter().zip([true, false]) {
+        assert_eq!(portal.gateway.store.is_held(&mail.id).await.unwrap(), is_held);
     }
 }

@@ -6,7 +6,7 @@ use super::super::fixture::{Browser, MULTIPART, Page, PortalGateway, multipart};
 use super::submit;
 
 /// Submits a new draft with this file and an earlier table.
-async fn load(browser: &Browser, name: &str, content: &[u8]) -> Page {
+pub(super) async fn load(browser: &Browser, name: &str, content: &[u8]) -> Page {
     let fields = [("mailing", "1"), ("subject", "Rent"), ("text", "Hello"), ("table", "old@example.net")];
     let form = multipart(&fields, &[(name, "CONTENT")]).replace("\"files\"", "\"table_file\"");
     let (before, after) = form.split_once("CONTENT").unwrap();
@@ -14,7 +14,7 @@ async fn load(browser: &Browser, name: &str, content: &[u8]) -> Page {
     browser.request("POST", &browser.get("/new").await.path, &[MULTIPART], body.into()).await
 }
 
-fn letters(review: &Page) -> String {
+pub(super) fn letters(review: &Page) -> String {
     review.between("Columns of your table", "Details").to_owned()
         + &review.between("<tbody>", "</tbody>").replace(&review.path, "")
 }
