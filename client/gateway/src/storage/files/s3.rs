@@ -148,14 +148,14 @@ impl Bucket {
         names: tokio::sync::mpsc::Sender<String>,
     ) -> anyhow::Result<()> {
         let prefix = self.key(&format!("{directory}/"));
-        let mut last_name = None::<String>;
+        let mut token = None::<String>;
         loop {
             let response = self.send(|credentials| {
                 let mut action = GetObject::new(&self.bucket, Some(credentials), "");
                 action.query_mut().insert("list-type", "2");
                 action.query_mut().insert("prefix", prefix.clone());
-                if let Some(last_name) = &last_name {
-                    action.query_mut().insert("start-after", format!("{prefix}{last_name}"));
+                if let Some(token) = &token {
+                    action.query_mut().insert("continuation-token", token.clone());
                 }
                 self.client.get(action.sign(SIGNATURE_VALIDITY))
             });
@@ -164,17 +164,18 @@ impl Bucket {
             let keys = page.split("<Key>").skip(1).filter_map(|rest| rest.split_once("</Key>"));
             let keys: Vec<_> =
                 keys.filter_map(|(key, _)| Some(key.strip_prefix(&prefix)?.to_owned())).collect();
-            let previous = std::mem::replace(&mut last_name, keys.last().cloned());
             for name in keys {
                 names.send(name).await?;
             }
             if page.contains("<IsTruncated>false<") {
                 return Ok(());
             }
-            anyhow::ensure!(
-                last_name.is_some() && last_name != previous,
-                "the S3 server's listing is incomplete"
-            );
+            // A page may have no keys, and still not be the last.
+            let next = page.split_once("<NextContinuationToken>").and_then(|(_, rest)| rest.split_once('<'));
+            let next =
+                next.map(|(next, _)| quick_xml::escape::unescape(next).map(String::from)).transpose()?;
+            anyhow::ensure!(next.is_some() && next != token, "the S3 server's listing is incomplete");
+            token = next;
         }
     }
 

@@ -1,4 +1,7 @@
+use std::collections::HashMap;
+
 use axum::Router;
+use axum::extract::Query;
 use axum::http::Method;
 use rusty_s3::Credentials;
 
@@ -40,5 +43,32 @@ async fn only_a_transient_failure_counts_as_an_outage() {
         assert_eq!(bucket.get("a").await.unwrap_err().is::<BucketDown>(), is_down);
         let without_tls = format!("s3://mails?endpoint=https://{}", bucket.bucket.base_url().authority());
         assert!(!Bucket::open(&without_tls, bucket.credential_source).await.unwrap_err().is::<BucketDown>());
+    }
+}
+
+#[tokio::test]
+async fn a_listing_ends_only_when_the_server_says_so() {
+    const LAST_PAGE: &str = "<Key>mails/b</Key><IsTruncated>false</IsTruncated>";
+    const NO_TOKEN: &str = "<IsTruncated>true</IsTruncated>";
+    const SAME_TOKEN: &str =
+        "<IsTruncated>true</IsTruncated><NextContinuationToken>2</NextContinuationToken>";
+    for last_page in [LAST_PAGE, NO_TOKEN, SAME_TOKEN] {
+        let routes = Router::new().fallback(
+            move |Query(query): Query<HashMap<String, String>>, _: Bytes| async move {
+                match query.get("continuation-token").map(String::as_str) {
+                    None => "<Key>mails/a</Key><NextContinuationToken>1/+&amp;=</NextContinuationToken>",
+                    Some("1/+&=") => SAME_TOKEN,
+                    Some(_) => last_page,
+                }
+            },
+        );
+        let url = format!("s3://bucket?endpoint={}", serve_http(routes).await);
+        let bucket =
+            Bucket::open(&url, CredentialSource::Static(Credentials::new("key", "secret"))).await.unwrap();
+        let (sender, mut receiver) = tokio::sync::mpsc::channel(9);
+        assert_eq!(bucket.list("mails", sender).await.is_ok(), last_page == LAST_PAGE);
+        let mut names = Vec::new();
+        receiver.recv_many(&mut names, 9).await;
+        assert_eq!(names.concat(), if last_page == LAST_PAGE { "ab" } else { "a" });
     }
 }
