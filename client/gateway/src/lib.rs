@@ -33,7 +33,7 @@ mod testing;
 pub use admin::{backup, check, demo, export, init, run};
 pub use common::{i18n, metrics};
 pub use config::Config;
-pub use delivery::{brand, certify_mail, evidence, gateway, queue, support};
+pub use delivery::{brand, certify_mail, erasure, evidence, gateway, queue, support};
 pub use frontends::{api, lmtp, monitor, pickup_pages, portal, well_known};
 #[doc(no_inline)]
 pub use gateway::Gateway;

@@ -628,6 +628,7 @@ timeline-records-lost = Aufzeichnungen des Anbieters verloren
 timeline-undecidable = Annahme aus technischen Gründen nicht mehr möglich
 timeline-link-disabled = Link des Empfängers vom Anbieter gesperrt
 timeline-provider-withdrew = Rücknahme vom Anbieter veranlasst
+timeline-erased = Inhalt vom Anbieter gelöscht
 timeline-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
 timeline-invitation-unsent = Einladung nicht vor Ablauf der Frist versandt
 timeline-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler

@@ -567,6 +567,7 @@ timeline-records-lost = Provider’s records lost
 timeline-undecidable = Acceptance no longer possible, for technical reasons
 timeline-link-disabled = Recipient's link disabled by the provider
 timeline-provider-withdrew = Withdrawal requested by the provider
+timeline-erased = Content erased by the provider
 timeline-invitation-late = Invitation sent late, which shortened the time to answer
 timeline-invitation-unsent = Invitation not sent before the deadline
 timeline-page-failed = The recipient's page showed a technical error

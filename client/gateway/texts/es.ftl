@@ -576,6 +576,7 @@ timeline-records-lost = Registros del proveedor perdidos
 timeline-undecidable = Aceptación ya imposible por motivos técnicos
 timeline-link-disabled = Enlace del destinatario desactivado por el proveedor
 timeline-provider-withdrew = Retirada solicitada por el proveedor
+timeline-erased = Contenido borrado por el proveedor
 timeline-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
 timeline-invitation-unsent = Invitación no enviada dentro del plazo
 timeline-page-failed = La página del destinatario mostró un error técnico

@@ -603,6 +603,7 @@ timeline-records-lost = Données du prestataire perdues
 timeline-undecidable = Acceptation devenue impossible pour des raisons techniques
 timeline-link-disabled = Lien du destinataire désactivé par le prestataire
 timeline-provider-withdrew = Retrait demandé par le prestataire
+timeline-erased = Contenu effacé par le prestataire
 timeline-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
 timeline-invitation-unsent = Invitation non envoyée avant la fin du délai
 timeline-page-failed = La page du destinataire a affiché une erreur technique

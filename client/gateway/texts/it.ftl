@@ -582,6 +582,7 @@ timeline-records-lost = Registrazioni del fornitore perdute
 timeline-undecidable = Accettazione non più possibile per motivi tecnici
 timeline-link-disabled = Link del destinatario disattivato dal fornitore
 timeline-provider-withdrew = Ritiro richiesto dal fornitore
+timeline-erased = Contenuto cancellato dal fornitore
 timeline-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
 timeline-invitation-unsent = Invito non spedito entro la scadenza
 timeline-page-failed = La pagina del destinatario ha mostrato un errore tecnico

@@ -24,7 +24,7 @@ const METHOD_PREFIX: &str = "fairpost-authentication:";
 /// Longer names are cut, so that the certificate stays within the cluster's size limit.
 const MAX_NAME_CHARS: usize = 128;
 
-/// What the recipient presented, in addition to the link from the invitation.
+/// What the recipient presented. A person also needs the link from the invitation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Method {
@@ -36,18 +36,22 @@ pub enum Method {
     SmsCode,
     /// A login with OpenID Connect.
     OpenIdConnect,
+    /// An API key that the provider has issued to the recipient's program.
+    Program,
 }
 
 impl Method {
-    const ALL: [Self; 4] = [Self::EmailCode, Self::Passphrase, Self::SmsCode, Self::OpenIdConnect];
+    const ALL: [Self; 5] =
+        [Self::EmailCode, Self::Passphrase, Self::SmsCode, Self::OpenIdConnect, Self::Program];
 
-    /// Its name in certificates and JSON: `email-code`, `passphrase`, `sms-code`, `openid-connect`.
+    /// Its name in certificates and JSON: `email-code`, `passphrase`, `sms-code`, `openid-connect`, `program`.
     pub const fn code(self) -> &'static str {
         match self {
             Self::EmailCode => "email-code",
             Self::Passphrase => "passphrase",
             Self::SmsCode => "sms-code",
             Self::OpenIdConnect => "openid-connect",
+            Self::Program => "program",
         }
     }
 }

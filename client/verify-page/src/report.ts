@@ -49,7 +49,7 @@ export interface ShownMail {
   sha256: string;
 }
 
-export const METHODS = ["email-code", "passphrase", "sms-code", "openid-connect"] as const;
+export const METHODS = ["email-code", "passphrase", "sms-code", "openid-connect", "program"] as const;
 
 /** What the recipient's CA states in the certificate. */
 export interface Authentication {

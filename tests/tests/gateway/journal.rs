@@ -14,7 +14,7 @@ use crate::site::TestProvider;
 const MAIL_ID: &str = "942463ec7e872e1d756915cfcf252878";
 
 /// Each command with its arguments, and a `--target` that finds its entry. They must run in this order.
-const RECORDED_COMMANDS: [(&str, &str, &str); 20] = [
+const RECORDED_COMMANDS: [(&str, &str, &str); 25] = [
     ("export", "law.example --with-content --out ROOT/export", "law.example"),
     ("customer export", "Clerk@law.example --out ROOT/clerk.id", "clerk@law.example"),
     ("customer replace", "clerk@law.example", "law.example"),
@@ -26,6 +26,11 @@ const RECORDED_COMMANDS: [(&str, &str, &str); 20] = [
     ("webhook remove", "whk_b48f0e6f1ab7aa7e", "whk_b48f0e6f1ab7aa7e"),
     ("mail find", "uwe@example.net", "uwe@example.net"),
     ("mail show", MAIL_ID, "clerk@law.example"),
+    ("export", "942463ec7e872e1d756915cfcf252878 --with-content --out ROOT/letter", "clerk@law.example"),
+    ("export", "--to uwe@example.net --with-content --out ROOT/letters", "uwe@example.net"),
+    ("mail hold", MAIL_ID, "clerk@law.example"),
+    ("mail hold", "--lift 942463ec7e872e1d756915cfcf252878", MAIL_ID),
+    ("mail erase", "--yes 11f0e0b0d3ee07e2ea1455dc89f55968", "hugo@example.net"),
     ("mail resend", MAIL_ID, MAIL_ID),
     ("mail withdraw", MAIL_ID, MAIL_ID),
     ("mail withdraw", "--sender law.example --since 2026-01-01", "law.example"),

@@ -1,12 +1,17 @@
 //! Writes a customer's evidence into a directory: one directory for each mail, the trust files, and `index.csv`.
 //!
+//! Received mails have a directory and an index of their own (`received`).
+//!
 //! The index is renamed into place last, so an export that was interrupted has none.
+
+mod received;
 
 use std::collections::HashSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use fairpost::{Timestamp, trust};
@@ -22,6 +27,7 @@ use crate::storage::store::paginated_queries::MailFilter;
 
 const PAGE_SIZE: u32 = 100;
 const DISCLOSING_FILE: &str = "discloses-letter_certificate.pdf";
+const PARTIAL_INDEX: &str = "index.csv.partial";
 const POSTING_FILE: &str = "posting.cbor";
 const PROOF_FILE: &str = "proof.cbor";
 const COLUMNS: [&str; 13] = [
@@ -43,93 +49,203 @@ const COLUMNS: [&str; 13] = [
 #[derive(Debug, Default, Serialize)]
 pub struct ExportSummary {
     pub mails: u64,
-    /// Their certificates, proofs and openings.
+    pub received_mails: u64,
+    /// Their certificates, proofs, openings and letters.
     pub files: u64,
     /// Files that a mail should have, and that could not be read or written, each with the reason.
     pub missing_files: Vec<String>,
 }
 
-/// Exports the mails of `owner` that pass `filter` into `directory`, which must be empty or missing. Without content,
-/// neither index nor files reveal a mail's subject or text.
+/// Exports the mails that `owner` has sent or received, and that pass `filter`, into `directory`, which must be empty
+/// or missing. Without content, neither index nor files reveal a mail's subject or text.
 ///
 /// # Errors
 ///
-/// When the database can't be read, or the directory can't be written.
+/// When `owner` has no mail at all and is no customer's domain, the database can't be read, or the directory can't be
+/// written.
 pub async fn export(
-    gateway: &Gateway,
+    gateway: &Arc<Gateway>,
     owner: &AddressOrDomain,
     filter: &MailFilter,
     includes_content: bool,
     directory: &Path,
 ) -> anyhow::Result<ExportSummary> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(directory)
-        .with_context(|| directory.display().to_string())?;
-    let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
-    ensure!(is_empty, "{} is not empty: each export needs a new directory", directory.display());
-    let mut exported_clusters = HashSet::new();
-    for cluster in gateway.clusters.iter() {
-        exported_clusters.insert(cluster.trust().cluster());
-        trust::keep(directory, &cluster.trust())?;
-    }
-    let partial_path = directory.join("index.csv.partial");
-    let mut file = BufWriter::new(File::create(&partial_path)?);
-    // Without a byte order mark, Excel reads UTF-8 as the system's code page.
-    file.write_all("\u{feff}".as_bytes())?;
-    let mut index = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(file);
-    index.write_record(COLUMNS)?;
-    let mut summary = ExportSummary::default();
+    let (store, all) = (&gateway.store, MailFilter { tenure: filter.tenure, ..MailFilter::default() });
+    crate::delivery::received::enter_unchecked(gateway).await?;
+    // A script that exports each customer's domain must not fail on an idle one.
+    ensure!(
+        matches!(owner, AddressOrDomain::Domain(name) if gateway.config.customers.has(name))
+            || !store.mails_of(owner, &all, None, 1).await?.is_empty()
+            || !store.received_by(owner, &all, None).await?.is_empty(),
+        "{owner} has sent or received no mail as a customer. For the mails to a recipient, use --to ADDRESS; for a \
+         closed account, --former"
+    );
+    let mut export = Export::begin(gateway, includes_content, directory)?;
     let mut cursor = None;
     loop {
-        let mails = gateway.store.mails_of(owner, filter, cursor, PAGE_SIZE).await?;
+        let mails = store.mails_of(owner, filter, cursor, PAGE_SIZE).await?;
         let Some(last) = mails.last() else { break };
         cursor = Some((millis(last.created), last.id.clone()));
         for mail in &mails {
-            let name = format!("{}-{}", mail.created.to_string().get(..10).unwrap_or_default(), mail.id);
-            fs::create_dir(directory.join(&name))?;
-            let mut written_files = Vec::new();
-            for (file, content) in Box::pin(evidence_files(gateway, mail, includes_content)).await {
-                match content {
-                    Ok(Some(mut content)) => {
-                        let mut copy = File::create(directory.join(&name).join(file))?;
-                        tokio::task::spawn_blocking(move || io::copy(&mut content, &mut copy)).await??;
-                        written_files.push(file);
-                    }
-                    Ok(None) => {}
-                    Err(error) => summary.missing_files.push(format!("{name}/{file}: {error:#}")),
-                }
-            }
-            if let Some(file) = written_files.iter().rfind(|file| [POSTING_FILE, PROOF_FILE].contains(*file))
-            {
-                let proof = fs::read(directory.join(&name).join(file))?;
-                if let Err(error) = add_trust_file(gateway, mail, &proof, &mut exported_clusters, directory) {
-                    summary.missing_files.push(format!("the trust file for {name}/{file}: {error:#}"));
-                }
-            }
-            index.write_record(
-                index_row(mail, includes_content, name, &written_files)
-                    .iter()
-                    .map(|cell| spreadsheet_cell(cell)),
-            )?;
-            (summary.mails, summary.files) = (summary.mails + 1, summary.files + written_files.len() as u64);
+            Box::pin(export.add_sent(mail)).await?;
         }
     }
-    index.flush()?;
-    fs::rename(partial_path, directory.join("index.csv"))?;
-    Ok(summary)
+    let mut cursor = None;
+    loop {
+        let mails = store.received_by(owner, filter, cursor).await?;
+        let Some(last) = mails.last() else { break };
+        cursor = Some((millis(last.created), last.exchange.clone()));
+        for mail in &mails {
+            Box::pin(export.add_received(mail)).await?;
+        }
+    }
+    export.finish()
+}
+
+/// Like [`export`], for the mails of these exchanges. Each is exported from its sender's side, and from its recipient's
+/// only if that has more.
+///
+/// # Errors
+///
+/// When the database can't be read, or the directory can't be written.
+pub async fn export_mails(
+    gateway: &Arc<Gateway>,
+    exchanges: &[String],
+    includes_content: bool,
+    directory: &Path,
+) -> anyhow::Result<ExportSummary> {
+    crate::delivery::received::enter_unchecked(gateway).await?;
+    let mut export = Export::begin(gateway, includes_content, directory)?;
+    for exchange in exchanges {
+        let sent_mail = gateway.store.mail_by_exchange(exchange).await?;
+        if let Some(mail) = &sent_mail {
+            Box::pin(export.add_sent(mail)).await?;
+        }
+        if let Some(mail) = gateway.store.received(exchange).await?
+            && sent_mail
+                .is_none_or(|sent_mail| sent_mail.is_archived && includes_content && mail.has_letter())
+        {
+            Box::pin(export.add_received(&mail)).await?;
+        }
+    }
+    export.finish()
+}
+
+type Index = csv::Writer<BufWriter<File>>;
+/// The names of a mail's files, each with its content, or the reason why it is missing.
+type Files = Vec<(&'static str, anyhow::Result<Option<SpooledBuffer>>)>;
+
+/// An export that is being written.
+struct Export<'e> {
+    gateway: &'e Arc<Gateway>,
+    includes_content: bool,
+    directory: &'e Path,
+    exported_clusters: HashSet<ClusterId>,
+    index: Index,
+    /// Created with the first received mail.
+    received_index: Option<Index>,
+    summary: ExportSummary,
+}
+
+impl<'e> Export<'e> {
+    fn begin(gateway: &'e Arc<Gateway>, includes_content: bool, directory: &'e Path) -> anyhow::Result<Self> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)
+            .with_context(|| directory.display().to_string())?;
+        let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
+        ensure!(is_empty, "{} is not empty: each export needs a new directory", directory.display());
+        let mut exported_clusters = HashSet::new();
+        for cluster in gateway.clusters.iter() {
+            exported_clusters.insert(cluster.trust().cluster());
+            trust::keep(directory, &cluster.trust())?;
+        }
+        let (index, summary) = (create_index(directory, &COLUMNS)?, ExportSummary::default());
+        Ok(Self {
+            gateway,
+            includes_content,
+            directory,
+            exported_clusters,
+            index,
+            received_index: None,
+            summary,
+        })
+    }
+
+    async fn add_sent(&mut self, mail: &Mail) -> anyhow::Result<()> {
+        let name = directory_name(mail.created, &mail.id);
+        let files = Box::pin(evidence_files(self.gateway, mail, self.includes_content)).await;
+        let written_files = self.write_files(&name, &mail.exchange, files).await?;
+        let row = index_row(mail, self.includes_content, name, &written_files);
+        self.summary.mails += 1;
+        Ok(self.index.write_record(row.iter().map(|cell| spreadsheet_cell(cell)))?)
+    }
+
+    /// Writes a mail's files into the subdirectory `name`, and the trust file of its proof. Returns those that exist.
+    async fn write_files(
+        &mut self,
+        name: &str,
+        exchange: &str,
+        files: Files,
+    ) -> anyhow::Result<Vec<&'static str>> {
+        let (mail_directory, mut written_files) = (self.directory.join(name), Vec::new());
+        fs::create_dir_all(&mail_directory)?;
+        for (file, content) in files {
+            match content {
+                Ok(Some(mut content)) => {
+                    let mut copy = File::create(mail_directory.join(file))?;
+                    tokio::task::spawn_blocking(move || io::copy(&mut content, &mut copy)).await??;
+                    written_files.push(file);
+                }
+                Ok(None) => {}
+                Err(error) => self.summary.missing_files.push(format!("{name}/{file}: {error:#}")),
+            }
+        }
+        if let Some(file) = written_files.iter().rfind(|file| [POSTING_FILE, PROOF_FILE].contains(*file)) {
+            let proof = fs::read(mail_directory.join(file))?;
+            if let Err(error) =
+                add_trust_file(self.gateway, exchange, &proof, &mut self.exported_clusters, self.directory)
+            {
+                self.summary.missing_files.push(format!("the trust file for {name}/{file}: {error:#}"));
+            }
+        }
+        self.summary.files += written_files.len() as u64;
+        Ok(written_files)
+    }
+
+    fn finish(self) -> anyhow::Result<ExportSummary> {
+        let received = self.received_index.map(|index| (index, self.directory.join(received::DIRECTORY)));
+        for (mut index, directory) in received.into_iter().chain([(self.index, self.directory.to_owned())]) {
+            index.flush()?;
+            fs::rename(directory.join(PARTIAL_INDEX), directory.join("index.csv"))?;
+        }
+        Ok(self.summary)
+    }
+}
+
+fn create_index(directory: &Path, columns: &[&str]) -> anyhow::Result<Index> {
+    let mut file = BufWriter::new(File::create(directory.join(PARTIAL_INDEX))?);
+    // Without a byte order mark, Excel reads UTF-8 as the system's code page.
+    file.write_all("\u{feff}".as_bytes())?;
+    let mut index = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(file);
+    index.write_record(columns)?;
+    Ok(index)
+}
+
+fn directory_name(created: Timestamp, id: &str) -> String {
+    format!("{}-{id}", created.to_string().get(..10).unwrap_or_default())
 }
 
 /// Writes the trust file of a proof's cluster, unless that cluster is in `exported_clusters`.
 fn add_trust_file(
     gateway: &Gateway,
-    mail: &Mail,
+    exchange: &str,
     proof: &[u8],
     exported_clusters: &mut HashSet<ClusterId>,
     directory: &Path,
 ) -> anyhow::Result<()> {
-    let proof_origin = evidence::ProofOrigin::of(proof, &mail.exchange)?;
+    let proof_origin = evidence::ProofOrigin::of(proof, exchange)?;
     if !exported_clusters.contains(&proof_origin.cluster) {
         trust::keep(directory, &*proof_origin.trust(&gateway.clusters)?)?;
         exported_clusters.insert(proof_origin.cluster);
@@ -176,7 +292,8 @@ async fn evidence_files(
         let certificate = evidence::posting_certificate(gateway, mail, includes_content).await;
         files.push(("posting.pdf", certificate.map(|certificate| Some(certificate?.pdf.into()))));
     }
-    if includes_content {
+    // The recipient may still keep the sealed file of an archived mail.
+    if includes_content && !mail.is_archived {
         let sealed_mail = store.files().read(&mail.sealed_file()).await;
         // An undecidable mail may never get the delivery certificate that would embed its sealed mail.
         let needs_separate_file =

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use fairpost_gateway::api::keys;
 use fairpost_gateway::journal::Action;
-use fairpost_gateway::model::ApiKey;
+use fairpost_gateway::model::{ApiKey, KeyPurpose};
 use fairpost_gateway::store::Database;
 use serde::Serialize;
 
@@ -15,7 +15,7 @@ use super::{ConfigArgs, Exit, block_on, webhook};
 
 const JSON_VERSION: u32 = 1;
 
-/// Manage the API keys with which customers' programs send mails over HTTP.
+/// Manage the API keys with which customers' programs send or receive mails over HTTP.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
     New(NewApiKeyArgs),
@@ -35,14 +35,19 @@ impl Subcommands {
 
 /// Create an API key and print it. It is shown only once.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  fairpost-gateway api-key new --name billing anna@example.org")]
+#[command(after_help = "Example:\n  fairpost-gateway api-key new --name billing anna@example.org\n  \
+    fairpost-gateway api-key new --receive --name mailroom example.org")]
 pub(super) struct NewApiKeyArgs {
     #[command(flatten)]
     config: ConfigArgs,
     /// A name that says what the key is for.
     #[arg(long, value_name = "TEXT")]
     name: String,
-    /// The sender that the key may act for: a customer's address, or a whole domain.
+    /// Create a key that receives instead of sending: it accepts, declines and reads the mails to ADDRESS, in their
+    /// recipients' names.
+    #[arg(long)]
+    receive: bool,
+    /// Whom the key may act for: a customer's address, or a whole domain.
     #[arg(value_name = "ADDRESS")]
     owner: String,
 }
@@ -52,7 +57,8 @@ impl NewApiKeyArgs {
         let config = self.config.read()?;
         let secret = block_on(Box::pin(async {
             let database = Database::open_existing(&config.database()).await?;
-            keys::grant(&database, &config, &self.owner, &self.name).await
+            let purpose = if self.receive { KeyPurpose::Receive } else { KeyPurpose::Send };
+            keys::grant(&database, &config, &self.owner, &self.name, purpose).await
         }))?;
         print(&format!("{secret}\n"))?;
         Ok(Exit::Done)
@@ -79,6 +85,7 @@ struct Report {
 struct KeyRow {
     id: String,
     owner: String,
+    purpose: &'static str,
     name: String,
     created: String,
     used: Option<String>,
@@ -88,6 +95,7 @@ impl From<ApiKey> for KeyRow {
     fn from(key: ApiKey) -> Self {
         Self {
             owner: key.owner.to_string(),
+            purpose: key.purpose.name(),
             created: key.created.to_string(),
             used: key.used.map(|time| time.to_string()),
             id: key.id,
@@ -106,8 +114,11 @@ impl List {
         let report = Report { version: JSON_VERSION, keys: keys.into_iter().map(KeyRow::from).collect() };
         self.form.print(&report, |report| {
             let render_row = |key: &KeyRow| {
-                let KeyRow { id, owner, name, used, .. } = key;
-                format!("{id}  {owner}  {name:?}  used {}\n", used.as_deref().unwrap_or("never"))
+                let KeyRow { id, owner, purpose, name, used, .. } = key;
+                format!(
+                    "{id}  {owner}  {name:?}  to {purpose}  used {}\n",
+                    used.as_deref().unwrap_or("never")
+                )
             };
             report.keys.iter().map(render_row).collect()
         })?;

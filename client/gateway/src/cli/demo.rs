@@ -30,6 +30,8 @@ const DEFAULT_LOG_FILTER: &str = "info,fairpost_gateway::api=debug";
                         POST $FAIRPOST_DEMO/mails/ID/ACTION plays the recipient: accept, decline, bounce or delay. \
                         A mail to expire@example.net has a deadline of ten seconds, and the action expire waits \
                         for its end.\n\n\
+                        POST $FAIRPOST_DEMO/send?to=anna@example.org plays a sender at another provider. \
+                        $FAIRPOST_RECEIVING_KEY receives that mail.\n\n\
                         Needs fairpostd and fairpostctl in the same directory as this program, and uses Postfix \
                         if it is installed: a private one, with its own configuration and queue, that only this \
                         machine reaches. Without a command, Ctrl-C stops everything.")]
@@ -44,7 +46,7 @@ pub(super) struct Demo {
     /// The port of the HTTP API on 127.0.0.1 [default: a free one].
     #[arg(long, value_name = "PORT")]
     api_port: Option<u16>,
-    /// Send all events to this URL on this machine. The demo calls no other host or port.
+    /// Send all events about sent mails to this URL on this machine. The demo calls no other host or port.
     #[arg(long, value_name = "URL")]
     webhook: Option<url::Url>,
     /// What to write to DIR/gateway.log: a level, or levels by module. Warnings and errors also go to standard error.

@@ -1,21 +1,22 @@
 //! `fairpost-gateway mail`.
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use fairpost::{Timestamp, address};
 use fairpost_gateway::api::keys::read_owner;
 use fairpost_gateway::encryption_at_rest::StorageCipher;
 use fairpost_gateway::journal::Action;
-use fairpost_gateway::model::parse_time;
+use fairpost_gateway::model::{parse_time, sealed_file};
 use fairpost_gateway::store::Store;
 use fairpost_gateway::support::{self, SupportEvent, SupportMail};
+use fairpost_gateway::{Gateway, erasure};
 
 use super::output::{OutputFormat, print};
 use super::{ConfigArgs, Exit, OwnerArgs, block_on};
 
 const JSON_VERSION: u32 = 1;
 
-/// Help a recipient or a sender with a mail.
+/// Help a recipient or a sender with a mail, or hold or erase one.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
     /// Show the newest hundred mails to a recipient, each with its history.
@@ -63,6 +64,25 @@ pub(super) enum Subcommands {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Keep all that is stored of one mail beyond every retention period, and refuse its erasure.
+    #[command(after_help = "Example:\n  fairpost-gateway mail hold 9f2b7c0d5e8a41f6")]
+    Hold {
+        #[command(flatten)]
+        mail: OneMail,
+        /// End the hold. The next cleanup deletes whatever is past its retention period.
+        #[arg(long)]
+        lift: bool,
+    },
+    /// Erase one mail's content for both parties, and keep the evidence of its outcome. This cannot be undone.
+    #[command(after_help = "Example:\n  fairpost-gateway mail erase --yes 9f2b7c0d5e8a41f6\n\n\
+        Without --yes, it shows the mail, and exits with 1. A mail that is open or on hold is refused.")]
+    Erase {
+        #[command(flatten)]
+        mail: OneMail,
+        /// Confirm the erasure.
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -71,6 +91,54 @@ pub(super) struct OneMail {
     config: ConfigArgs,
     /// The mail's id, its exchange, or the number that its pages show.
     id: String,
+}
+
+impl OneMail {
+    async fn find(&self, store: &Store) -> anyhow::Result<SupportMail> {
+        support::show(store, &self.id).await?.with_context(|| {
+            format!(
+                "no mail has the id, exchange or number {:?}: `fairpost-gateway mail find RECIPIENT` lists them",
+                self.id
+            )
+        })
+    }
+
+    async fn hold(&self, is_lifted: bool) -> anyhow::Result<()> {
+        let store = open_store(&self.config).await?;
+        let mail = self.find(&store).await?;
+        ensure!(!is_lifted || mail.held_since.is_some(), "the mail is not on hold, so nothing was changed");
+        support::action("mail hold", &self.id, Some(&mail))
+            .flag("--lift", is_lifted)
+            .record(store.database())
+            .await?;
+        let SupportMail { exchange, from, to, .. } = &mail;
+        if is_lifted {
+            store.lift_hold(exchange).await?;
+            return print(&format!("The hold on the mail from {from} to {to} is lifted.\n"));
+        }
+        store.hold(exchange).await?;
+        let kept = match store.files().read(&sealed_file(exchange)).await? {
+            Some(_) => "its content and its evidence",
+            None => "only its evidence: the gateway does not have its content",
+        };
+        print(&format!("The mail from {from} to {to} is on hold. That keeps {kept}.\n"))
+    }
+
+    async fn erase(&self, is_confirmed: bool) -> anyhow::Result<()> {
+        let gateway = Box::pin(Gateway::open_existing(self.config.read()?)).await?;
+        let mail = self.find(&gateway.store).await?;
+        let SupportMail { exchange, from, to, stage, created, .. } = &mail;
+        Box::pin(erasure::expect_erasable(&gateway, exchange)).await?;
+        let description = format!("the content of the {stage} mail from {from} to {to}, sent at {created}");
+        ensure!(is_confirmed, "nothing was erased: to erase {description}, add --yes");
+        let action = support::action("mail erase", &self.id, Some(&mail)).flag("--yes", true);
+        action.record(gateway.store.database()).await?;
+        Box::pin(erasure::erase(&gateway, exchange)).await?;
+        print(&format!(
+            "Erased {description}.\nStill kept: the evidence of its outcome, earlier backups and exports, old \
+             versions in a versioned bucket, and what the parties have saved or got by mail.\n"
+        ))
+    }
 }
 
 impl Subcommands {
@@ -94,6 +162,8 @@ impl Subcommands {
                         &[mail.with_context(|| format!("no mail has the id, exchange or number {id:?}"))?],
                     )
                 }
+                Self::Hold { mail, lift } => Box::pin(mail.hold(lift)).await,
+                Self::Erase { mail, yes } => Box::pin(mail.erase(yes)).await,
                 Self::Resend(OneMail { config, id }) => {
                     let (store, _) = find_mail_and_journal(&config, "mail resend", &id).await?;
                     support::resend(&store, &id).await?;
@@ -165,7 +235,7 @@ fn print_mails(output_format: OutputFormat, mails: &[SupportMail]) -> anyhow::Re
 }
 
 fn render_mail(mail: &SupportMail) -> String {
-    let SupportMail { exchange, from, to, stage, created, expires, factor, history } = mail;
+    let SupportMail { exchange, from, to, stage, created, expires, factor, held_since, history } = mail;
     let mut text = format!(
         "{exchange}\n  {from} -> {to}: {stage}\n  deadline {expires}, second factor: {}\n  {created:<24}  submitted\n",
         factor.unwrap_or("none")
@@ -175,5 +245,6 @@ fn render_mail(mail: &SupportMail) -> String {
         let detail = detail.as_ref().map(|detail| format!(": {}", detail.replace(char::is_control, " ")));
         text.push_str(&format!("  {time:<24}  {event}{}\n", detail.unwrap_or_default()));
     }
+    text.extend(held_since.iter().map(|since| format!("  {since:<24}  on hold\n")));
     text
 }

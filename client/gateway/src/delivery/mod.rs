@@ -2,9 +2,11 @@
 //!
 //! May use: `services`, `storage`, `config`, `model`, `common`.
 
+pub(crate) mod answer;
 pub mod brand;
 pub mod certify_mail;
 pub(crate) mod clock;
+pub mod erasure;
 pub mod evidence;
 pub mod gateway;
 mod header_text;
@@ -12,5 +14,6 @@ pub(crate) mod health;
 pub(crate) mod mailing;
 pub(crate) mod message;
 pub mod queue;
+pub(crate) mod received;
 pub(crate) mod retention;
 pub mod support;

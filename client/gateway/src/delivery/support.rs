@@ -4,7 +4,7 @@ use fairpost::{Address, Span, Timestamp, Verdict};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::model::{Mail, SecondFactor, Stage, Task, TimelineEventKind};
+use crate::model::{Mail, ReceivedStage, SecondFactor, Stage, Task, TimelineEventKind};
 use crate::services::journal::Action;
 use crate::storage::store::staff_actions::{SUPPORT_ACTOR, StaffAction};
 use crate::storage::store::{Result, Store};
@@ -37,6 +37,10 @@ pub struct SupportMail {
     /// The kind of its second factor.
     #[schema(required, example = "sms")]
     pub factor: Option<&'static str>,
+    /// Only present while the provider keeps the mail on hold: since when.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "2026-04-01T08:00:00Z")]
+    pub held_since: Option<String>,
     /// What happened, the oldest first.
     pub history: Vec<SupportEvent>,
 }
@@ -110,6 +114,11 @@ pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
     let (exchange, parties, times, stage) = if let Some(mail) = find_customer_mail(store, id).await? {
         (factor, decided_at) = (mail.options.factor.as_ref().map(SecondFactor::name), mail.decided);
         (mail.exchange, [mail.sender, mail.recipient], [mail.created, mail.expires], mail.stage.name())
+    } else if let Some(mail) = store.received_by_number(id).await? {
+        decided_at = mail.decided;
+        let stage =
+            if let ReceivedStage::Decided(_) = mail.stage() { mail.stage().name() } else { "received" };
+        (mail.exchange, [mail.sender, mail.recipient], [mail.created, mail.expires], stage)
     } else if let Some(mail) = store.delivery_by_exchange(id).await? {
         let stage = mail.verdict.and_then(Verdict::from_code).map(|verdict| match verdict {
             Verdict::Released => Stage::Accepted,
@@ -138,7 +147,18 @@ pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
     });
     let ([from, to], [created, expires]) =
         (parties.each_ref().map(Address::to_string), times.each_ref().map(Timestamp::to_string));
-    Ok(Some(SupportMail { exchange, from, to, stage, created, expires, factor, history: history.collect() }))
+    let held_since = store.held_since(&exchange).await?.as_ref().map(Timestamp::to_string);
+    Ok(Some(SupportMail {
+        exchange,
+        from,
+        to,
+        stage,
+        created,
+        expires,
+        factor,
+        held_since,
+        history: history.collect(),
+    }))
 }
 
 /// The journal's entry for a command on the mail that [`show`] has found for `id`. An unknown `id` may be anything,

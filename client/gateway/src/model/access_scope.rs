@@ -50,14 +50,40 @@ impl fmt::Display for AddressOrDomain {
     }
 }
 
+/// What an API key or a webhook is for. None serves both purposes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyPurpose {
+    Send,
+    Receive,
+}
+
+impl KeyPurpose {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Send => "send",
+            Self::Receive => "receive",
+        }
+    }
+
+    /// The purpose of a webhook with these types of events.
+    pub(crate) fn of_events(kinds: &[String]) -> Self {
+        if super::ReceivedTopic::kinds().iter().any(|kind| kinds.contains(kind)) {
+            Self::Receive
+        } else {
+            Self::Send
+        }
+    }
+}
+
 /// An API key, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 
 pub struct ApiKey {
     /// Its id: `key_` and 12 hexadecimal digits.
     pub id: String,
-    /// The senders whose mails it can access.
+    /// The senders or recipients whose mails it can access.
     pub owner: AddressOrDomain,
+    pub purpose: KeyPurpose,
     /// A description, chosen by its creator.
     pub name: String,
     pub created: Timestamp,

@@ -121,7 +121,7 @@ impl Mail {
 
     /// The name of the file with its delivery certificate, once there is one.
     pub fn certificate_file(&self) -> String {
-        format!("certificates/{}.pdf", self.exchange)
+        certificate_file(&self.exchange)
     }
 
     /// The name of the file with its sealed header, which earlier versions stored in a bucket while the mail was open.
@@ -136,7 +136,7 @@ impl Mail {
 
     /// The name of the file with its delivery certificate without the mail's content, which is created on demand.
     pub fn evidence_file(&self) -> String {
-        format!("evidence/{}.pdf", self.exchange)
+        evidence_file(&self.exchange)
     }
 
     /// The names of the files that are deleted when it is archived.
@@ -175,6 +175,14 @@ pub(crate) fn proof_file(exchange: &str) -> String {
     format!("proofs/{exchange}")
 }
 
+pub(crate) fn certificate_file(exchange: &str) -> String {
+    format!("certificates/{exchange}.pdf")
+}
+
+pub(crate) fn evidence_file(exchange: &str) -> String {
+    format!("evidence/{exchange}.pdf")
+}
+
 /// A sealed mail whose recipient opens it on this gateway's pickup pages. The store calls it a *delivery*.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MailForPickup {
@@ -209,9 +217,14 @@ impl MailForPickup {
         mail.and_then(|mail| mail.options.reply_to.as_deref()).unwrap_or(self.sender.as_str())
     }
 
+    /// The name of the file with the certificate without content.
+    pub(crate) fn evidence_file(&self) -> String {
+        evidence_file(&self.exchange)
+    }
+
     /// The name of the file with the recipient's delivery certificate, for a mail from another provider.
     pub fn certificate_file(&self) -> String {
-        format!("certificates/{}.pdf", self.exchange)
+        certificate_file(&self.exchange)
     }
 
     /// The name of the file with its sealed part.

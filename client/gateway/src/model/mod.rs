@@ -13,6 +13,7 @@ pub(crate) mod mailing;
 pub(crate) mod mistyped_domain;
 mod outage;
 mod outgoing;
+mod received;
 pub(crate) mod reference;
 pub(crate) mod retention;
 mod sanitize;
@@ -24,13 +25,13 @@ use fairpost::Address;
 use rand::RngCore as _;
 use sha2::{Digest as _, Sha256};
 
-pub use access_scope::{AddressOrDomain, ApiKey};
+pub use access_scope::{AddressOrDomain, ApiKey, KeyPurpose};
 pub(crate) use address_list::read_address_list;
 pub use delivery_report::{DeliveryReport, Obstacle};
 pub(crate) use json::{Event, EventTopic, MailObject};
-pub(crate) use mail::proof_file;
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
+pub(crate) use mail::{certificate_file, evidence_file, proof_file};
 pub use mail_options::{
     ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OptionDigests, SecondFactor,
     WaivedAuthFactor,
@@ -41,6 +42,8 @@ pub(crate) use outage::MAX_RESTART_DURATION;
 pub use outage::{Outage, OutageKind, OutageRecord};
 pub use outgoing::Attempt;
 pub(crate) use outgoing::Purpose;
+pub use received::ReceivedTopic;
+pub(crate) use received::{PROGRAM_LOGIN, ReceivedEvent, ReceivedMail, ReceivedObject, ReceivedStage};
 pub(crate) use sanitize::{sanitized_line, spreadsheet_cell, without_secrets};
 pub use task::{Task, TaskOutcome};
 pub use timeline::{TimelineEntry, TimelineEventKind};

@@ -4,7 +4,7 @@ pub(crate) mod family;
 
 use fairpost::Timestamp;
 
-use super::{Attempt, Stage};
+use super::{Attempt, ReceivedTopic, Stage};
 
 /// A background task. Its name identifies it completely, so a task that is already queued is not added twice.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -53,6 +53,12 @@ pub enum Task {
     NotifyAcceptance { exchange: String },
     /// Send the link to a recipient who has not completed his answer.
     NotifyUnfinished { exchange: String },
+    /// Enter a mail to a customer in his register, and follow it to its end.
+    Receive { exchange: String },
+    /// Call the recipient's webhooks.
+    CallReceived { exchange: String, topic: ReceivedTopic },
+    /// Erase a mail's content once more, since a task that was running may have stored it again.
+    Erase { exchange: String },
     /// Issue a mail's certificates again. `occasion`, usually a timestamp, keeps it apart from such a task that is
     /// already running.
     Reissue { mail: String, occasion: u64 },
@@ -120,6 +126,9 @@ impl Task {
             Self::Remind { number, .. } => (family::REMIND, format!(":{number}")),
             Self::NotifyAcceptance { .. } => (family::ACCEPTED, String::new()),
             Self::NotifyUnfinished { .. } => (family::UNFINISHED, String::new()),
+            Self::Receive { .. } => (family::RECEIVE, String::new()),
+            Self::CallReceived { topic, .. } => (family::CALL_RECEIVED, format!(":{}", topic.name())),
+            Self::Erase { .. } => (family::ERASE, String::new()),
             Self::Reissue { occasion, .. } => (family::REISSUE, format!(":{occasion}")),
             Self::SendRow { start, number, .. } => (family::ROW, format!(":{start}:{number}")),
             Self::Summarize { watcher, .. } => (family::SUMMARY, format!(":{watcher}")),
@@ -152,6 +161,12 @@ impl Task {
             ("remind", None) => Self::Remind { mail, number: detail?.parse().ok()? },
             ("accepted", None) => Self::NotifyAcceptance { exchange: mail },
             ("unfinished", None) => Self::NotifyUnfinished { exchange: mail },
+            ("receive", None) => Self::Receive { exchange: mail },
+            ("call-received", None) => Self::CallReceived {
+                exchange: mail,
+                topic: ReceivedTopic::ALL.into_iter().find(|topic| Some(topic.name()) == detail)?,
+            },
+            ("erase", None) => Self::Erase { exchange: mail },
             ("reissue", None) => Self::Reissue { mail, occasion: detail?.parse().ok()? },
             ("row", None) => Self::SendRow {
                 mailing: mail,
@@ -174,7 +189,7 @@ impl Task {
             Self::Deliver { .. } | Self::Retry { .. } | Self::Reinvite { .. } | Self::Resend { .. } => {
                 "deliver"
             }
-            Self::Follow { .. } => "follow",
+            Self::Follow { .. } | Self::Receive { .. } | Self::Erase { .. } => "follow",
             Self::Withdraw { .. } => "withdraw",
             Self::Post { .. } => "post",
             Self::Remind { .. } => "remind",
@@ -189,7 +204,7 @@ impl Task {
             | Self::Reissue { .. }
             | Self::Summarize { .. }
             | Self::Report { .. } => "notify",
-            Self::Call { .. } | Self::CallReport { .. } => "call",
+            Self::Call { .. } | Self::CallReport { .. } | Self::CallReceived { .. } => "call",
         }
     }
 
@@ -209,6 +224,9 @@ impl Task {
             | Self::Remind { mail, .. }
             | Self::NotifyAcceptance { exchange: mail }
             | Self::NotifyUnfinished { exchange: mail }
+            | Self::Receive { exchange: mail }
+            | Self::CallReceived { exchange: mail, .. }
+            | Self::Erase { exchange: mail }
             | Self::Reissue { mail, .. }
             | Self::SendRow { mailing: mail, .. }
             | Self::Summarize { mailing: mail, .. }

@@ -8,7 +8,7 @@ pub struct TimelineEntry {
     pub at: Timestamp,
     /// The kind of event.
     pub step: TimelineEventKind,
-    /// A mail server's reason, a reminder's number, or the second factor's name; else empty.
+    /// A mail server's reason, a reminder's number, or how the recipient was authenticated; else empty.
     pub detail: String,
 }
 
@@ -103,6 +103,8 @@ pub enum TimelineEventKind {
     LinkDisabled,
     /// The provider, and not the sender, has asked for the withdrawal.
     ProviderWithdrew,
+    /// The provider has erased the mail's content.
+    Erased,
 }
 
 impl TimelineEventKind {
@@ -147,6 +149,7 @@ impl TimelineEventKind {
         Self::Undecidable,
         Self::LinkDisabled,
         Self::ProviderWithdrew,
+        Self::Erased,
     ];
 
     /// Its name in the database and in the API.
@@ -192,6 +195,7 @@ impl TimelineEventKind {
             Self::Undecidable => "undecidable",
             Self::LinkDisabled => "link_disabled",
             Self::ProviderWithdrew => "provider_withdrew",
+            Self::Erased => "erased",
         }
     }
 
@@ -223,6 +227,7 @@ impl TimelineEventKind {
                 | Self::CodeSent
                 | Self::SmsSent
                 | Self::Authenticated
+                | Self::Erased
         )
     }
 }

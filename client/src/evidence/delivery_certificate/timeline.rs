@@ -84,6 +84,8 @@ pub enum EventKind {
     LinkDisabled,
     /// It asked for the withdrawal itself.
     ProviderWithdrew,
+    /// It erased its copy of the mail's content.
+    ContentErased,
 }
 
 impl EventKind {
@@ -128,6 +130,7 @@ impl EventKind {
             Self::Undecidable => "event-undecidable",
             Self::LinkDisabled => "event-link-disabled",
             Self::ProviderWithdrew => "event-provider-withdrew",
+            Self::ContentErased => "event-content-erased",
         }
     }
 

@@ -109,6 +109,7 @@ export const ENGLISH: Texts = {
     passphrase: "a passphrase from the sender",
     "sms-code": "a code sent by SMS",
     "openid-connect": "a login with OpenID Connect",
+    program: "an API key: a program answered, not a person",
   },
   accepted: "Accepted; content not checked",
   content: {

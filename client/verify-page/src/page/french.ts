@@ -113,6 +113,7 @@ export const FRENCH: Texts = {
     passphrase: "une phrase secrète de l'expéditeur",
     "sms-code": "un code envoyé par SMS",
     "openid-connect": "une connexion OpenID Connect",
+    program: "une clé d'API (un programme a répondu, et non une personne)",
   },
   accepted: "Accepté ; contenu non vérifié",
   content: {

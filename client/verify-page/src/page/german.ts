@@ -114,6 +114,7 @@ export const GERMAN: Texts = {
     passphrase: "eine Passphrase vom Absender",
     "sms-code": "einen Code per SMS",
     "openid-connect": "eine Anmeldung mit OpenID Connect",
+    program: "einen API-Schlüssel: Geantwortet hat ein Programm, keine Person",
   },
   accepted: "Angenommen; Inhalt nicht geprüft",
   content: {

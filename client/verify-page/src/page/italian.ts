@@ -126,6 +126,7 @@ export const ITALIAN: Texts = {
     passphrase: "una passphrase del mittente",
     "sms-code": "un codice inviato per SMS",
     "openid-connect": "un login con OpenID Connect",
+    program: "una chiave API: ha risposto un programma, non una persona",
   },
   misconduct: {
     heading: "Comportamento scorretto di un server",

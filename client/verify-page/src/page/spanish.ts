@@ -111,6 +111,7 @@ export const SPANISH: Texts = {
     passphrase: "una frase de contraseña del remitente",
     "sms-code": "un código enviado por SMS",
     "openid-connect": "un inicio de sesión con OpenID Connect",
+    program: "una clave de API: respondió un programa, no una persona",
   },
   accepted: "Aceptado; contenido sin verificar",
   content: {

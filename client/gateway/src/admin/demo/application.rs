@@ -1,4 +1,5 @@
-//! What an application needs of the demo: the API's URL, a key, and its webhook's secret. A restart keeps the secrets.
+//! What an application needs of the demo: the API's URL, its keys, and its webhook's secret. A restart keeps the
+//! secrets.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -12,6 +13,7 @@ use url::{Host, Url};
 use super::recipient::http_client;
 use crate::delivery::gateway::Gateway;
 use crate::frontends::api::keys;
+use crate::model::KeyPurpose;
 
 const CUSTOMER_DOMAIN: &str = "example.org";
 
@@ -38,14 +40,13 @@ pub(super) async fn settings(
 ) -> anyhow::Result<Settings> {
     let gateway_directory = sandbox.path().join("gateway");
     let api = format!("http://{}", gateway.config.api.as_ref().context("the demo has no [api]")?.listen);
-    if !gateway_directory.join("api.key").try_exists()? {
-        let (_, key) = keys::add(gateway.store.database(), &gateway.config, CUSTOMER_DOMAIN, "Demo").await?;
-        write_secret(&gateway_directory.join("api.key"), &key)?;
-    }
-    let key = secret_file::read(&gateway_directory.join("api.key"))?;
+    let key = load_or_create_key(gateway, &gateway_directory.join("api.key"), KeyPurpose::Send).await?;
+    let receiving_key =
+        load_or_create_key(gateway, &gateway_directory.join("receiving.key"), KeyPurpose::Receive).await?;
     let mut settings = vec![
         ("api", api.clone()),
-        ("api_key", key.to_string()),
+        ("api_key", key.clone()),
+        ("receiving_key", receiving_key),
         ("demo", format!("http://{pages_address}")),
         ("cluster", sandbox.file("cluster/cluster.trust")),
         ("seal_ca", sandbox.file("gateway/seal-ca.crt")),
@@ -57,12 +58,23 @@ pub(super) async fn settings(
     Ok(Settings(settings))
 }
 
+async fn load_or_create_key(gateway: &Gateway, path: &Path, purpose: KeyPurpose) -> anyhow::Result<String> {
+    if !path.try_exists()? {
+        let database = gateway.store.database();
+        write_secret(
+            path,
+            &keys::add_for(purpose, database, &gateway.config, CUSTOMER_DOMAIN, "Demo").await?.1,
+        )?;
+    }
+    Ok(secret_file::read(path)?.to_string())
+}
+
 /// Registers the endpoint unless it exists, and returns its secret.
 async fn register_webhook(gateway: &Gateway, api: &str, key: &str, url: &str) -> anyhow::Result<String> {
     let owner = keys::read_owner(CUSTOMER_DOMAIN)?;
     let endpoints = &gateway.webhooks.endpoints;
     for endpoint in endpoints.list(&owner).await? {
-        if endpoint.url == url {
+        if endpoint.url == url && endpoint.purpose() == KeyPurpose::Send {
             endpoints.enable(&owner, &endpoint.id).await?;
             return Ok(str::from_utf8(&gateway.vault.decrypt(&endpoint.secret)?)?.to_owned());
         }

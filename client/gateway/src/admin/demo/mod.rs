@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `application` | the API key and the webhook of a developer's program |
 //! | `recipient` | accepts, declines or bounces a mail for a script |
+//! | `sender` | sends a mail from another provider for a script |
 //! | `postfix` | a Postfix with its own configuration and queue; without Postfix, mails go straight to the gateway |
 //! | `mailboxes` | receives and keeps all outgoing mail |
 //! | `pages` | Anna's way into the portal, and everybody's mailbox |
@@ -20,6 +21,7 @@ pub(crate) mod mailboxes;
 mod pages;
 mod postfix;
 mod recipient;
+mod sender;
 mod submit;
 mod without_browser;
 
@@ -210,6 +212,7 @@ async fn run_demo(
 /// The listening addresses of the components that are yet to be started.
 struct Addresses {
     postfix: Ports,
+    inbound: SocketAddr,
     pickup: SocketAddr,
     portal: SocketAddr,
     metrics: SocketAddr,
@@ -228,8 +231,9 @@ async fn free_ports(mailboxes: SocketAddr) -> std::io::Result<Addresses> {
         bind_free_port().await?,
         bind_free_port().await?,
         bind_free_port().await?,
+        bind_free_port().await?,
     ];
-    let [certified, reinjection, gateway, pickup, portal, metrics] = &listeners;
+    let [certified, reinjection, gateway, inbound, pickup, portal, metrics] = &listeners;
     let postfix = Ports {
         certified_submission: certified.local_addr()?,
         reinjection: reinjection.local_addr()?,
@@ -238,6 +242,7 @@ async fn free_ports(mailboxes: SocketAddr) -> std::io::Result<Addresses> {
     };
     Ok(Addresses {
         postfix,
+        inbound: inbound.local_addr()?,
         pickup: pickup.local_addr()?,
         portal: portal.local_addr()?,
         metrics: metrics.local_addr()?,
@@ -284,13 +289,14 @@ fn configure(
     let origins = Vec::from_iter(webhook_origin);
     fs::write(gateway_directory.join("logo.png"), include_bytes!("logo.png"))?;
     let timestamp_url = timestamp_server.url();
-    let Addresses { postfix, pickup, portal, metrics } = ports;
+    let Addresses { postfix, inbound, pickup, portal, metrics } = ports;
     let path = gateway_directory.join("gateway.toml");
-    let gateway = postfix.gateway;
+    let Ports { gateway, mailboxes, .. } = postfix;
     let text = format!(
         "domain = \"{GATEWAY_DOMAIN}\"\ncustomers = [\"example.org\"]\nauthority = \"../cluster/ca\"\nmetrics_listen = \"{metrics}\"\n\n\
-         [[clusters]]\nname = \"demo\"\ntrust = \"../cluster/cluster.trust\"\n\n[submission]\nlisten = \"{gateway}\"\n\n\
-         [relay]\naddress = \"{relay}\"\n\n\
+         [[clusters]]\nname = \"demo\"\ntrust = \"../cluster/cluster.trust\"\n\n\
+         [submission]\nlisten = \"{gateway}\"\ninbound_listen = \"{inbound}\"\n\n\
+         [relay]\naddress = \"{relay}\"\ninbound_address = \"{mailboxes}\"\n\n\
          [pickup]\nlisten = \"{pickup}\"\nurl = \"http://{pickup}\"\nauthority = \"../cluster/ca\"\n\n\
          [portal]\nlisten = \"{portal}\"\nurl = \"http://{portal}\"\nmax_bytes = 1_000_000_000\n\n\
          [portal.domains.\"example.org\"]\ncode = true\nmailboxes = {{ \"office@example.org\" = [\"{ANNA}\"] }}\n\n\

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use axum::extract::{Path, State};
+use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::http::header::{
     CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, SET_COOKIE,
@@ -24,6 +24,8 @@ use crate::common::loopback_and_user;
 use crate::delivery::gateway::Gateway;
 use crate::frontends::portal;
 
+/// The limit for a letter that the demo sends as another provider.
+const MAX_LETTER_BYTES: usize = 10 << 20;
 /// No script runs, and nothing is loaded.
 const CSP_HEADER: (HeaderName, &str) =
     (CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'self'");
@@ -49,6 +51,7 @@ pub(super) fn routes(state: PageState) -> Router {
         .route("/mail/{number}", get(html_body))
         .route("/mail/{number}/{part}", get(attachment))
         .route("/mails/{id}/{action}", post(super::recipient::handle_action))
+        .route("/send", post(super::sender::handle_send).layer(DefaultBodyLimit::max(MAX_LETTER_BYTES)))
         .layer(middleware::from_fn(loopback_and_user::require_loopback_host))
         .with_state(state)
 }

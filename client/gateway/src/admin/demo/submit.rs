@@ -16,6 +16,8 @@ pub(super) enum DemoMailSubmitter {
     Postfix(SocketAddr),
     /// The gateway, over LMTP.
     Gateway(SocketAddr),
+    /// The gateway's port for mail from outside, which needs no login.
+    Inbound(SocketAddr),
 }
 
 impl DemoMailSubmitter {
@@ -29,7 +31,7 @@ impl DemoMailSubmitter {
     ) -> anyhow::Result<()> {
         let (address, hello) = match self {
             Self::Postfix(address) => (address, "EHLO"),
-            Self::Gateway(address) => (address, "LHLO"),
+            Self::Gateway(address) | Self::Inbound(address) => (address, "LHLO"),
         };
         let mut stream = BufReader::new(TcpStream::connect(address).await?);
         read_reply(&mut stream).await?;

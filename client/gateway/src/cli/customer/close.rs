@@ -120,6 +120,7 @@ fn render_report(Report { domain, closed, closing: affected_counts, certificates
         identities,
         mails,
         open_mails,
+        received_mails,
         unsent_letters,
     } = affected_counts;
     let mut text = format!(
@@ -128,7 +129,8 @@ fn render_report(Report { domain, closed, closing: affected_counts, certificates
          {mailings:>8}  mailings, except their sent letters\n\n\
          Kept, and hidden from a later owner:\n{identities:>8}  identities\n{mails:>8}  mails\n\
          {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\
-         {unsent_letters:>8}  signed letters of mailings that have not left: they are withdrawn\n\n\
+         {unsent_letters:>8}  signed letters of mailings that have not left: they are withdrawn\n\
+         {received_mails:>8}  received mails\n\n\
          `fairpost-gateway export --with-content --former 1` hands over the evidence, and `customer remove \
          --yes --former 1 {domain}` erases it.\n",
         if *closed { "Removed" } else { "Would remove" }

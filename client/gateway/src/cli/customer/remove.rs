@@ -18,7 +18,8 @@ use crate::cli::{ConfigArgs, Exit, OwnerArgs, block_on};
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer remove --dry-run anna@example.org\n\n\
     Without --yes or --dry-run, it shows what it would erase, and exits with 1. An erasure can't be undone, and the \
-    links to the customer's mails stop working for their recipients too. Close the account in Postfix first: a new \
+    links to the customer's mails stop working, except for a customer who has accepted one. A mail on hold stops \
+    the erasure. Close the account in Postfix first: a new \
     mail from this address creates a new identity.")]
 pub(in crate::cli) struct Remove {
     #[command(flatten)]
@@ -92,6 +93,7 @@ impl Remove {
                  closed account, add --former 1"
             ),
         };
+        store.expect_no_hold(address, ownership_period).await?;
         let data = store.personal_data_in(address, ownership_period).await?;
         // A file without a row can't be attributed to one of the domain's owners, so it is erased with the latest
         // owner's data.
@@ -177,7 +179,10 @@ fn render_report(report: &Report) -> String {
         ),
         (
             data.received_mails,
-            format!("links to received mails ({} without a verdict)", data.open_received_mails),
+            format!(
+                "links to received mails, and their entries in the register ({} without a verdict)",
+                data.open_received_mails
+            ),
         ),
         (report.orphaned_files as u64, "files of mails that are not in the database".to_owned()),
         (data.api_keys, "API keys".to_owned()),
@@ -198,6 +203,10 @@ fn render_report(report: &Report) -> String {
             data.mails_of_others
         ));
     }
+    text.push_str(&format!(
+        "- In the register of any customer who received a mail from this address: its evidence, until {keep_days} \
+         days after the deadline, and for keep_days an accepted letter. `fairpost-gateway mail erase` erases one.\n"
+    ));
     text.push_str(&format!(
         "- The address, encrypted, in any mail that this user sent from a shared mailbox: that mailbox's records, \
          for up to {keep_days} days after the deadline, or its domain's own period.\n"

@@ -153,6 +153,12 @@ async fn seal_and_store(
     let (mail, header, identity) = Box::pin(seal(gateway, validated, plan)).await?;
     let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
     tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
+    tasks.extend(
+        gateway
+            .config
+            .is_customer(&mail.recipient)
+            .then(|| Task::Receive { exchange: mail.exchange.clone() }),
+    );
     // Under CMP2 only the recipient or his own provider has the key that decrypts the mail, unless it was made here.
     let has_pickup_here = mail.protocol == Protocol::Cmp1
         || mail.options.needs_one_time_key()

@@ -62,7 +62,12 @@ impl AnswerRecord {
             }
             _ => is_signed_by_pickup_page == Some(true),
         };
-        let login = login_event
+        // A person may have tried in vain before a program answered, or the other way round.
+        let last_login_event = timeline.iter().rfind(|entry| {
+            entry.step == TimelineEventKind::Authenticated && entry.at <= proof.certificate.leaf().time
+        });
+        let login = last_login_event
+            .or(login_event)
             .filter(|_| has_visitor_signed)
             .map(|entry| super::authentication_method(&entry.detail));
         let is_recorded = login.is_some() || is_signed_by_pickup_page == Some(true);

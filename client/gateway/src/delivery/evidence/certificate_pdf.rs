@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 use super::answer_record::AnswerRecord;
 use super::{ProofOrigin, statements};
 use crate::delivery::gateway::Gateway;
-use crate::model::{Mail, MailForPickup, Stage, TimelineEventKind};
+use crate::model::{Mail, PROGRAM_LOGIN, Stage, TimelineEventKind};
 use crate::storage::files::SpooledBuffer;
 
 /// The memory budget, in MiB, for all certificates being generated, since many large mails can be accepted at once.
@@ -79,8 +79,7 @@ impl<'c> CertifiedMailDetails<'c> {
         }
     }
 
-    pub(super) fn of_inbound(delivery: &'c MailForPickup) -> Self {
-        let MailForPickup { exchange, language, .. } = delivery;
+    pub(super) const fn of_inbound(exchange: &'c str, language: &'c str) -> Self {
         Self {
             exchange,
             language,
@@ -211,12 +210,14 @@ pub(super) async fn embeds_opening(mut pdf: SpooledBuffer) -> anyhow::Result<(Sp
     spawn_blocking(read).await?
 }
 
-/// The authentication method for a second factor's name; an empty name stands for the code by mail alone.
+/// The authentication method for a second factor's name or `PROGRAM_LOGIN`; an empty name stands for the code by mail
+/// alone.
 pub(crate) fn authentication_method(factor: &str) -> Method {
     match factor {
         "passphrase" => Method::Passphrase,
         "sms" => Method::SmsCode,
         "oidc" => Method::OpenIdConnect,
+        PROGRAM_LOGIN => Method::Program,
         _ => Method::EmailCode,
     }
 }

@@ -17,6 +17,7 @@
 mod answer_record;
 mod certificate_pdf;
 mod cluster_query;
+pub(crate) mod inbound;
 mod old_openings;
 mod origin;
 mod statements;
@@ -302,7 +303,7 @@ pub(crate) async fn inbound_certificate(
     }
     write_and_store(
         gateway,
-        &CertifiedMailDetails::of_inbound(delivery),
+        &CertifiedMailDetails::of_inbound(&delivery.exchange, &delivery.language),
         inputs,
         &delivery.certificate_file(),
     )

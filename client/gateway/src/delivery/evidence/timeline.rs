@@ -34,6 +34,7 @@ pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
         TimelineEventKind::Undecidable => EventKind::Undecidable,
         TimelineEventKind::LinkDisabled => EventKind::LinkDisabled,
         TimelineEventKind::ProviderWithdrew => EventKind::ProviderWithdrew,
+        TimelineEventKind::Erased => EventKind::ContentErased,
         TimelineEventKind::InvitationLate => EventKind::InvitationLate,
         TimelineEventKind::InvitationUnsent => EventKind::InvitationUnsent,
         TimelineEventKind::PageFailed => EventKind::PageFailed,

@@ -9,9 +9,9 @@ use fairpost::{Span, Timestamp};
 use futures::future::BoxFuture;
 use tokio::time::sleep;
 
-use super::lost_mails;
+use super::{follow_received, lost_mails};
 use crate::delivery::gateway::Gateway;
-use crate::delivery::{clock, evidence, retention};
+use crate::delivery::{clock, evidence, received, retention};
 use crate::model::Mail;
 use crate::model::retention::Setting;
 use crate::storage::store::schema::NewerSchema;
@@ -55,6 +55,7 @@ pub(crate) async fn run_cleanup(gateway: &Gateway) -> anyhow::Result<usize> {
         if let Some(now) = now {
             remove_files(&mut steps, now).await;
         }
+        steps.run("recovering received mails", received::recover_lost(gateway)).await;
         steps.run("telling senders of lost mails", lost_mails::notify_senders(gateway)).await;
         if steps.run("encrypting an earlier version's mails", store.encrypt_old()).await > Some(0) {
             tracing::info!("finished encrypting the mails stored by an earlier gateway version");
@@ -121,7 +122,12 @@ async fn remove_rows(steps: &mut CleanupSteps<'_>, now: Timestamp) {
 async fn remove_files(steps: &mut CleanupSteps<'_>, now: Timestamp) {
     let Gateway { store, config, .. } = steps.gateway;
     steps.run("removing drafts", store.remove_old_portal_data(now)).await;
-    if steps.run("reading the retention", retention::reconcile(store.database(), config, now)).await.is_none()
+    // A mail that is missing from its recipient's register would be deleted with the sender's side.
+    if steps.run("registering received mails", received::enter_unchecked(steps.gateway)).await.is_none()
+        || steps
+            .run("reading the retention", retention::reconcile(store.database(), config, now))
+            .await
+            .is_none()
     {
         return;
     }
@@ -134,11 +140,31 @@ async fn remove_files(steps: &mut CleanupSteps<'_>, now: Timestamp) {
     let evidence_cutoff = config.evidence_days().map_or(Timestamp::EPOCH, days_ago);
     let removed =
         steps.run("removing evidence", store.remove_old_at(evidence_cutoff, now)).await.unwrap_or(0);
-    let removed_inbound =
-        steps.run("removing incoming mails", store.remove_old_inbound(content_cutoff)).await.unwrap_or(0);
     let (archived, skipped) =
         steps.run("archiving", archive(steps.gateway, content_cutoff, now)).await.unwrap_or_default();
-    (steps.archived_or_removed, steps.archive_failures) = (removed + removed_inbound + archived, skipped);
+    let archiving = archive_received(steps.gateway, content_cutoff, now);
+    let archived_received = steps.run("archiving received mails", archiving).await.unwrap_or(0);
+    (steps.archived_or_removed, steps.archive_failures) = (removed + archived + archived_received, skipped);
+}
+
+/// Returns how many mails were archived.
+async fn archive_received(gateway: &Gateway, cutoff: Timestamp, now: Timestamp) -> anyhow::Result<usize> {
+    let (store, mut archived) = (&gateway.store, 0);
+    loop {
+        let mails = store.received_to_archive(cutoff, now).await?;
+        if mails.is_empty() {
+            return Ok(archived);
+        }
+        store.database().expect_known_schema().await?;
+        for mail in &mails {
+            // Both copy what the evidence needs out of the files that are about to be deleted.
+            if evidence::inbound::stored_proof(gateway, &mail.exchange).await?.is_none() {
+                follow_received::load_header(gateway, mail).await?;
+            }
+            store.archive_received(&mail.exchange).await?;
+        }
+        archived += mails.len();
+    }
 }
 
 /// Returns how many mails were archived, and how many could not be.

@@ -6,6 +6,7 @@
 //! | `proof_of_posting` | fetches the proof of posting |
 //! | `remind` | reminds the recipient, unless the cluster has a verdict |
 //! | `poll_mail_outcome` | polls with backoff; stores proof and certificate before the mail becomes final |
+//! | `follow_received` | follows a mail to a customer, and stores the recipient's evidence |
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
 //! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `answer_notices` | tells the recipient that his acceptance counts, or that his answer is incomplete |
@@ -29,6 +30,7 @@ mod answer_notices;
 pub mod cleanup;
 pub(crate) mod delays;
 pub(crate) mod deliver;
+mod follow_received;
 mod inform;
 mod lost_mails;
 mod notify;
@@ -54,7 +56,7 @@ use tokio::time::{sleep, timeout};
 use crate::common::metrics;
 use crate::delivery::clock::ClockWatch;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::mailing;
+use crate::delivery::{erasure, mailing};
 use crate::model::{Attempt, EventTopic, Mail, Task, TaskOutcome};
 use crate::storage::store::task_order::Capacity;
 use crate::storage::store::tasks::{LEASE, LeasedTask};
@@ -174,6 +176,24 @@ pub async fn work(gateway: Arc<Gateway>, mut feed_watchdog: impl FnMut()) {
     while workers.join_next().await.is_some() || spare_workers.join_next().await.is_some() {}
 }
 
+/// Runs the tasks that are due within `horizon`, and those that they add, until a round changes nothing.
+#[cfg(test)]
+pub(crate) async fn run_tasks_within(gateway: &Arc<Gateway>, horizon: Span) {
+    let mut last_round = Vec::new();
+    loop {
+        let mut round = gateway.store.take_tasks(fairpost::now().plus(horizon), 1000).await.unwrap();
+        round.sort_by_key(|leased| leased.task.name());
+        for leased in &round {
+            let mail = gateway.store.mail(leased.task.mail()).await.unwrap();
+            Box::pin(run_task(Arc::clone(gateway), leased.clone(), mail)).await;
+        }
+        let tasks: Vec<_> = round.into_iter().map(|leased| leased.task).collect();
+        if std::mem::replace(&mut last_round, tasks) == last_round {
+            return;
+        }
+    }
+}
+
 /// Leases tasks, each with its mail if that still exists.
 async fn lease_with_mails(
     gateway: &Gateway,
@@ -275,6 +295,14 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         (Task::NotifyUnfinished { exchange }, _) => {
             return Box::pin(answer_notices::notify_of_unfinished_answer(gateway, exchange)).await;
         }
+        (Task::Receive { exchange }, _) => return Box::pin(follow_received::follow(gateway, exchange)).await,
+        (Task::CallReceived { exchange, topic }, _) => {
+            return Box::pin(gateway.webhooks.deliver_received_event(exchange, *topic, fairpost::now()))
+                .await;
+        }
+        (Task::Erase { exchange }, _) => {
+            return Box::pin(erasure::complete(gateway, exchange)).await.map(|()| TaskOutcome::Done);
+        }
         (Task::SendRow { mailing: id, start, number }, _) => {
             return Box::pin(mailing::send_row(gateway, id, *start, *number)).await;
         }
@@ -299,6 +327,9 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
     match task {
         Task::NotifyAcceptance { .. }
         | Task::NotifyUnfinished { .. }
+        | Task::Receive { .. }
+        | Task::CallReceived { .. }
+        | Task::Erase { .. }
         | Task::SendRow { .. }
         | Task::Summarize { .. } => Ok(TaskOutcome::Done),
         Task::Reissue { .. } => Box::pin(notify::reissue(gateway, mail)).await,

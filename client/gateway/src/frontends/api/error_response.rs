@@ -31,6 +31,14 @@ pub(super) enum Code {
     MethodNotAllowed,
     /// The mail has reached a final stage.
     AlreadyDecided,
+    /// A program may not do this for the received mail.
+    NeedsRecipient,
+    /// The received mail can't be answered here, although it has no verdict.
+    NotAnswerable,
+    /// The received mail was not accepted.
+    NotAccepted,
+    /// The received mail's content differs from what its sender signed.
+    SenderFraud,
     /// The first request with this idempotency key is still in progress.
     RequestUnderWay,
     /// The limit on webhook endpoints is reached.
@@ -55,7 +63,7 @@ pub(super) enum Code {
 }
 
 impl Code {
-    pub(super) const ALL: [Self; 18] = [
+    pub(super) const ALL: [Self; 22] = [
         Self::InvalidRequest,
         Self::Unauthorized,
         Self::SenderNotAllowed,
@@ -63,6 +71,10 @@ impl Code {
         Self::NotReady,
         Self::MethodNotAllowed,
         Self::AlreadyDecided,
+        Self::NeedsRecipient,
+        Self::NotAnswerable,
+        Self::NotAccepted,
+        Self::SenderFraud,
         Self::RequestUnderWay,
         Self::TooManyWebhooks,
         Self::TooLarge,
@@ -115,6 +127,16 @@ impl Code {
             ),
             Self::AlreadyDecided => {
                 (StatusCode::CONFLICT, "already_decided", "The mail already has a final verdict.")
+            }
+            Self::NeedsRecipient => (
+                StatusCode::FORBIDDEN,
+                "needs_recipient",
+                "Only the recipient can do this, with the invitation.",
+            ),
+            Self::NotAnswerable => (StatusCode::CONFLICT, "not_answerable", "The mail can't be answered."),
+            Self::NotAccepted => (StatusCode::CONFLICT, "not_accepted", "The mail was not accepted."),
+            Self::SenderFraud => {
+                (StatusCode::CONFLICT, "sender_fraud", "The letter differs from what its sender signed.")
             }
             Self::RequestUnderWay => (
                 StatusCode::CONFLICT,

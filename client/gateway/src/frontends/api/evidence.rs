@@ -201,7 +201,7 @@ fn not_ready(mail: &Mail) -> Problem {
     Problem::new(Code::NotReady, detail).retry_after(60)
 }
 
-fn certificate_delayed(error: anyhow::Error) -> Problem {
+pub(super) fn certificate_delayed(error: anyhow::Error) -> Problem {
     tracing::warn!("cannot create a delivery certificate now: {error:#}");
     Problem::new(
         Code::NotReady,

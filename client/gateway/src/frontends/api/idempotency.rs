@@ -37,7 +37,7 @@ use super::MAX_BATCH_RECIPIENTS;
 use super::error_response::{Code, Problem};
 use super::request_digest::RequestDigest;
 use crate::delivery::gateway::Gateway;
-use crate::model::{AddressOrDomain, Mail};
+use crate::model::{AddressOrDomain, Mail, MailObject};
 use crate::storage::store::idempotent_requests::StoredRequest;
 
 /// A gateway that has not renewed a request's lease for this long is presumed dead.
@@ -105,6 +105,26 @@ impl ApiResponse {
         Self { is_replay, ..self }
     }
 
+    /// Replaces each mail that the provider has erased since by its current state, which has no subject.
+    async fn without_erased_content(mut self, gateway: &Gateway) -> Result<Self, Problem> {
+        let ids = self.mail_ids();
+        let mails = gateway.store.mails_by_id(&ids.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        for mail in mails.iter().filter(|mail| mail.is_archived) {
+            let mut body: Value = serde_json::from_str(&self.body).map_err(Problem::internal)?;
+            let objects = match body.get_mut("mails").and_then(Value::as_array_mut) {
+                Some(batch) => batch.as_mut_slice(),
+                None => std::slice::from_mut(&mut body),
+            };
+            for object in
+                objects.iter_mut().filter(|object| object.get("id").is_some_and(|id| *id == mail.id))
+            {
+                *object = serde_json::to_value(MailObject::new(mail)).map_err(Problem::internal)?;
+            }
+            self.body = body.to_string();
+        }
+        Ok(self)
+    }
+
     /// The ids of the mails in the response's body.
     fn mail_ids(&self) -> Vec<String> {
         let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
@@ -153,7 +173,12 @@ pub(super) async fn run_idempotently(
     let stored_key = database_key(owner, key)?;
     let attempt = match Box::pin(lease_or_replay(gateway, owner, &stored_key, request_digest, now)).await? {
         RequestState::Leased(attempt) => attempt,
-        RequestState::Completed(response) => return Ok(response.with_replay_flag(true).into_response()),
+        RequestState::Completed(response) => {
+            return Ok(Box::pin(response.without_erased_content(gateway))
+                .await?
+                .with_replay_flag(true)
+                .into_response());
+        }
     };
     let earlier_ids = ids_of(&attempt.earlier_mails);
     let finished = Notify::new();

@@ -4,6 +4,7 @@
 //!
 //! - Only a hash of a key is stored: whoever reads the database can't call the API (`only_a_hash_of_a_key_is_stored`).
 //! - A key is for the mails of one address, or of one domain, of this provider's customers ([`AddressOrDomain`]).
+//! - A key either sends or receives ([`KeyPurpose`]).
 //! - A key that was removed is refused from then on, on all gateways.
 
 use anyhow::{bail, ensure};
@@ -12,7 +13,7 @@ use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
 use crate::config::Config;
-use crate::model::{AddressOrDomain, ApiKey, domain};
+use crate::model::{AddressOrDomain, ApiKey, KeyPurpose, domain};
 use crate::services::journal::Action;
 use crate::storage::store::gateway_domains::inactive_domain_advice;
 use crate::storage::store::{self, Database};
@@ -23,7 +24,8 @@ const MAX_NAME_BYTES: usize = 100;
 /// The last use is noted to the hour: each request would write to the database otherwise.
 const USE_RECORD_INTERVAL: fairpost::Span = fairpost::Span::from_seconds(3600);
 
-/// Creates a key for `owner`, which is an address or a domain. Also returns its secret, which is stored nowhere.
+/// Creates a sending key for `owner`, which is an address or a domain. Also returns its secret, which is stored
+/// nowhere.
 ///
 /// # Errors
 ///
@@ -35,7 +37,17 @@ pub async fn add(
     owner: &str,
     name: &str,
 ) -> anyhow::Result<(ApiKey, String)> {
-    let (key, secret) = generate(config, owner, name)?;
+    add_for(KeyPurpose::Send, database, config, owner, name).await
+}
+
+pub(crate) async fn add_for(
+    purpose: KeyPurpose,
+    database: &Database,
+    config: &Config,
+    owner: &str,
+    name: &str,
+) -> anyhow::Result<(ApiKey, String)> {
+    let (key, secret) = generate(config, owner, name, purpose)?;
     database.add_api_key(&key, &hash(&secret)).await?;
     Ok((key, secret))
 }
@@ -45,18 +57,33 @@ pub async fn add(
 /// # Errors
 ///
 /// As for [`add`], and when the domain is inactive: the key would read its former owner's mails.
-pub async fn grant(database: &Database, config: &Config, owner: &str, name: &str) -> anyhow::Result<String> {
-    let (key, secret) = generate(config, owner, name)?;
+pub async fn grant(
+    database: &Database,
+    config: &Config,
+    owner: &str,
+    name: &str,
+    purpose: KeyPurpose,
+) -> anyhow::Result<String> {
+    let (key, secret) = generate(config, owner, name, purpose)?;
     let domain = key.owner.domain();
     ensure!(!database.is_inactive_domain(domain).await?, inactive_domain_advice(domain));
-    Action::new("api-key new", &key.owner).related(&key.id).record(database).await?;
+    Action::new("api-key new", &key.owner)
+        .flag("--receive", purpose == KeyPurpose::Receive)
+        .related(&key.id)
+        .record(database)
+        .await?;
     // Before the reload that adds a new customer, this key would pass for a former owner's.
     database.admit_domain(domain).await?;
     database.add_api_key(&key, &hash(&secret)).await?;
     Ok(secret)
 }
 
-fn generate(config: &Config, owner: &str, name: &str) -> anyhow::Result<(ApiKey, String)> {
+fn generate(
+    config: &Config,
+    owner: &str,
+    name: &str,
+    purpose: KeyPurpose,
+) -> anyhow::Result<(ApiKey, String)> {
     let owner = read_owner(owner)?;
     let owner_domain = match &owner {
         AddressOrDomain::Address(address) => domain(address),
@@ -77,7 +104,7 @@ fn generate(config: &Config, owner: &str, name: &str) -> anyhow::Result<(ApiKey,
     OsRng.fill_bytes(&mut secret);
     let secret = format!("{SECRET_PREFIX}{}", hex::encode(secret));
     let id: String = hex::encode(id).chars().take(12).collect();
-    let key = ApiKey { id: format!("key_{id}"), owner, name, created: fairpost::now(), used: None };
+    let key = ApiKey { id: format!("key_{id}"), owner, purpose, name, created: fairpost::now(), used: None };
     Ok((key, secret))
 }
 

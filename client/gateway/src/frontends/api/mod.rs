@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `submit`, `batch` | accepts mails, as JSON fields or complete messages, for one recipient or several |
 //! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; serves certificates and proofs; reports usage |
+//! | `received` | lists, accepts and declines the mails to a customer; serves their letters and certificates |
 //! | `webhooks`, `events` | manages webhook endpoints; lists and resends events |
 //! | `support` | the provider's support desk, which has a token of its own |
 //! | [`keys`] | API keys, which determine whose mails a program may send and see |
@@ -19,6 +20,7 @@
 //! - A mail goes through [`certify`](crate::certify_mail::certify) like one from a mail program, and is stored before
 //!   the response is sent.
 //! - A key sees its owner's mails. It does not learn that others exist (`others_mails_are_not_found`).
+//! - A key for sending reaches no received mail, and a key for receiving no sent one (`tests::receiving`).
 
 mod batch;
 mod body;
@@ -38,6 +40,7 @@ mod openapi;
 mod paging;
 mod rate_limit;
 mod raw_message;
+mod received;
 mod request_digest;
 mod strict_input;
 mod submit;
@@ -65,6 +68,7 @@ use tracing::Instrument as _;
 
 use crate::config::{Api as Settings, MAX_BYTES};
 use crate::delivery::gateway::Gateway;
+use crate::model::KeyPurpose;
 use error_response::{Code, Problem};
 use rate_limit::RateLimiter;
 use strict_input::{query_pairs, refuse_query, refuse_query_and_body};
@@ -129,16 +133,14 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
 }
 
 fn router_for(api: SharedApi) -> Router {
-    let (mut public, mut authenticated) = (Router::new(), Router::new());
-    for route in routes() {
-        let router = if route.is_public { &mut public } else { &mut authenticated };
-        *router = std::mem::take(router).route(route.path, route.handler);
+    let mut router = Router::new();
+    for Route { path, handler, purposes, .. } in routes() {
+        let guard = middleware::from_fn_with_state((Arc::clone(&api), purposes), authenticate);
+        router = router.route(path, if purposes.is_empty() { handler } else { handler.route_layer(guard) });
     }
-    let authenticated =
-        authenticated.route_layer(middleware::from_fn_with_state(Arc::clone(&api), authenticate));
-    let router =
-        public.merge(authenticated).fallback(unknown_path).method_not_allowed_fallback(unknown_method);
     router
+        .fallback(unknown_path)
+        .method_not_allowed_fallback(unknown_method)
         .layer(middleware::from_fn(expect_text_path))
         .layer(middleware::from_fn(run_to_completion))
         .layer(middleware::map_request(crate::frontends::http_transfer::drain_unread_body))
@@ -152,8 +154,8 @@ struct Route {
     handler: MethodRouter<SharedApi>,
     /// The route's error codes, besides [`COMMON_PROBLEMS`].
     problems: &'static [Code],
-    /// Whether the route needs no API key.
-    is_public: bool,
+    /// The kinds of API key that it takes; empty if it needs none.
+    purposes: &'static [KeyPurpose],
 }
 
 /// The error codes of every route that needs an API key.
@@ -167,15 +169,23 @@ impl Route {
         handler: MethodRouter<SharedApi>,
         problems: &'static [Code],
     ) -> Self {
-        Self { method, path, handler, problems, is_public: false }
+        Self { method, path, handler, problems, purposes: &[KeyPurpose::Send] }
+    }
+
+    fn for_receiving(self) -> Self {
+        Self { purposes: &[KeyPurpose::Receive], ..self }
+    }
+
+    fn for_any_key(self) -> Self {
+        Self { purposes: &[KeyPurpose::Send, KeyPurpose::Receive], ..self }
     }
 
     fn public(path: &'static str, handler: MethodRouter<SharedApi>, problems: &'static [Code]) -> Self {
-        Self { is_public: true, ..Self::new(Method::GET, path, handler, problems) }
+        Self { purposes: &[], ..Self::new(Method::GET, path, handler, problems) }
     }
 
     fn problems(&self) -> impl Iterator<Item = Code> {
-        let common = if self.is_public { &[] } else { COMMON_PROBLEMS };
+        let common = if self.purposes.is_empty() { &[] } else { COMMON_PROBLEMS };
         self.problems.iter().chain(common).copied()
     }
 }
@@ -213,6 +223,8 @@ fn routes() -> Vec<Route> {
         AlreadyDecided,
         InvalidField,
     ];
+    const ANSWER_PROBLEMS: &[Code] =
+        &[NotFound, AlreadyDecided, Code::NeedsRecipient, Code::NotAnswerable, Unavailable];
     const FILE_PROBLEMS: &[Code] = &[NotFound, NotReady];
     let remind = post(mails::remind).route_layer(middleware::from_fn(refuse_query_and_body));
     let batch = post(batch::send).route_layer(middleware::from_fn(refuse_query));
@@ -250,6 +262,26 @@ fn routes() -> Vec<Route> {
             &[NotFound, AlreadyDecided, Code::SenderNotAllowed],
         ),
         Route::new(Method::POST, "/v1/batches", batch, MAIL_PROBLEMS),
+        Route::new(Method::GET, "/v1/received", get(received::list), &[InvalidField]).for_receiving(),
+        Route::new(Method::GET, "/v1/received/{id}", get(received::show), &[NotFound]).for_receiving(),
+        Route::new(Method::POST, "/v1/received/{id}/accept", post(received::accept), ANSWER_PROBLEMS)
+            .for_receiving(),
+        Route::new(Method::POST, "/v1/received/{id}/decline", post(received::decline), ANSWER_PROBLEMS)
+            .for_receiving(),
+        Route::new(
+            Method::GET,
+            "/v1/received/{id}/letter",
+            get(received::letter),
+            &[NotFound, Code::NeedsRecipient, Code::NotAccepted, Code::SenderFraud],
+        )
+        .for_receiving(),
+        Route::new(
+            Method::GET,
+            "/v1/received/{id}/certificate",
+            get(received::certificate),
+            &[NotFound, NotReady, Code::NeedsRecipient],
+        )
+        .for_receiving(),
         Route::new(Method::GET, "/v1/usage", get(usage::show), &[InvalidField]),
         Route::new(Method::GET, "/v1/events", get(events::list), &[InvalidField]),
         Route::new(
@@ -258,18 +290,20 @@ fn routes() -> Vec<Route> {
             post(events::resend),
             &[NotFound, InvalidField],
         ),
-        Route::new(Method::POST, "/v1/webhooks/{id}/test", post(webhooks::test), &[NotFound]),
+        Route::new(Method::POST, "/v1/webhooks/{id}/test", post(webhooks::test), &[NotFound]).for_any_key(),
         Route::new(
             Method::POST,
             "/v1/webhooks/{id}/roll-secret",
             post(webhooks::roll_secret),
             &[NotFound, RequestUnderWay, IdempotencyKeyReused],
-        ),
-        Route::new(Method::POST, "/v1/webhooks", post(webhooks::add), WEBHOOK_PROBLEMS),
-        Route::new(Method::GET, "/v1/webhooks", get(webhooks::list), &[]),
-        Route::new(Method::GET, "/v1/webhooks/{id}", get(webhooks::show), &[NotFound]),
-        Route::new(Method::POST, "/v1/webhooks/{id}/enable", post(webhooks::enable), &[NotFound]),
-        Route::new(Method::DELETE, "/v1/webhooks/{id}", delete(webhooks::remove), &[NotFound]),
+        )
+        .for_any_key(),
+        Route::new(Method::POST, "/v1/webhooks", post(webhooks::add), WEBHOOK_PROBLEMS).for_any_key(),
+        Route::new(Method::GET, "/v1/webhooks", get(webhooks::list), &[]).for_any_key(),
+        Route::new(Method::GET, "/v1/webhooks/{id}", get(webhooks::show), &[NotFound]).for_any_key(),
+        Route::new(Method::POST, "/v1/webhooks/{id}/enable", post(webhooks::enable), &[NotFound])
+            .for_any_key(),
+        Route::new(Method::DELETE, "/v1/webhooks/{id}", delete(webhooks::remove), &[NotFound]).for_any_key(),
         Route::public("/v1/support/mails", get(support::find), SUPPORT_PROBLEMS),
         Route {
             method: Method::POST,
@@ -280,9 +314,9 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-/// Requires a valid API key, and applies its rate limit.
+/// Requires a valid API key for one of these purposes, and applies its rate limit.
 async fn authenticate(
-    State(api): State<SharedApi>,
+    State((api, purposes)): State<(SharedApi, &'static [KeyPurpose])>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
@@ -292,6 +326,15 @@ async fn authenticate(
         Problem::new(Code::Unauthorized, format!("This API key is wrong, or was revoked. {advice}"))
     })?;
     api.rate_limiter.count_request(&key.id, Instant::now())?;
+    if !purposes.contains(&key.purpose) {
+        let detail = match key.purpose {
+            KeyPurpose::Send => "This key only sends mail. Ask your provider for a key that receives mail.",
+            KeyPurpose::Receive => {
+                "This key only receives mail. Ask your provider for a key that sends mail."
+            }
+        };
+        return Err(Problem::new(Code::Unauthorized, detail));
+    }
     request.extensions_mut().insert(key);
     Ok(next.run(request).await)
 }

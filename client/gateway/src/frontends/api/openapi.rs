@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use utoipa::OpenApi;
 
 use super::error_response::{self, Code, Problem};
-use super::{Route, batch, events, evidence, mails, routes, submit, support, usage, webhooks};
-use crate::model::{Event, Stage};
+use super::{Route, batch, events, evidence, mails, received, routes, submit, support, usage, webhooks};
+use crate::model::{Event, ReceivedEvent, ReceivedTopic, Stage};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -40,6 +40,12 @@ use crate::model::{Event, Stage};
         evidence::posting,
         evidence::posting_certificate,
         evidence::opening,
+        received::list,
+        received::show,
+        received::accept,
+        received::decline,
+        received::letter,
+        received::certificate,
         events::list,
         events::resend,
         webhooks::test,
@@ -54,10 +60,13 @@ use crate::model::{Event, Stage};
         error_response::explain,
         openapi,
     ),
-    components(schemas(Problem, Event)),
+    components(schemas(Problem, Event, ReceivedEvent)),
     tags(
         (name = "Mails", description = "Submit, list and withdraw mails."),
         (name = "Evidence", description = "Proofs and delivery certificates."),
+        (name = "Receiving", description = "Answer and file the mails to your addresses. These calls need a key that \
+            your provider has issued for receiving. Such a key also manages its own webhooks, and \
+            gets 401 from all other calls."),
         (name = "Webhooks", description = "Get notified when a mail's stage changes."),
         (name = "Support", description = "For the provider's support desk, with its own token in place of a key."),
         (name = "Description", description = "The description of this API."),
@@ -105,18 +114,19 @@ pub(super) fn document() -> Value {
     describe_headers(&mut document);
     let stages = Stage::ALL.map(Stage::name);
     insert_at(&mut document, "/components/schemas/Mail/properties/stage", "enum", json!(stages));
+    let webhook_kinds = [Event::kinds(), ReceivedTopic::kinds()].concat();
     insert_at(
         &mut document,
         "/components/schemas/NewWebhook/properties/events/items",
         "enum",
-        json!(Event::kinds()),
+        json!(webhook_kinds),
     );
     // Generated clients enforce a plain `enum`, but these lists may grow. `oneOf` is used because generators turn
     // `anyOf` into an empty type.
     let (kinds, codes) = (json!(Event::kinds()), json!(Code::ALL.map(Code::name)));
     for (field, known_values) in [
         ("Event/properties/type", &kinds),
-        ("Webhook/properties/events/items", &kinds),
+        ("Webhook/properties/events/items", &json!(webhook_kinds)),
         ("Problem/properties/code", &codes),
         ("Kind/properties/code", &codes),
     ] {
@@ -127,7 +137,7 @@ pub(super) fn document() -> Value {
         insert_at(&mut document, &format!("/components/schemas/{field}"), "oneOf", open_enum);
     }
     let events: BTreeMap<String, Value> =
-        Event::kinds().into_iter().map(|kind| (kind.clone(), webhook_operation(&kind))).collect();
+        webhook_kinds.into_iter().map(|kind| (kind.clone(), webhook_operation(&kind))).collect();
     insert_at(&mut document, "", "webhooks", json!(events));
     document
 }
@@ -145,8 +155,18 @@ fn describe_large_files(document: &mut Value) {
             form,
         );
     }
-    for file in ["certificate", "proof", "sealed", "posting", "posting-certificate", "opening"] {
-        let responses = format!("/paths/~1v1~1mails~1{{id}}~1{file}/get/responses");
+    let sent_files = [
+        "certificate",
+        "certificate-without-content",
+        "proof",
+        "sealed",
+        "posting",
+        "posting-certificate",
+        "opening",
+    ];
+    let received_files = ["letter", "certificate"].map(|file| ("received", file));
+    for (list, file) in sent_files.map(|file| ("mails", file)).into_iter().chain(received_files) {
+        let responses = format!("/paths/~1v1~1{list}~1{{id}}~1{file}/get/responses");
         let content =
             document.pointer_mut(&format!("{responses}/200/content")).and_then(Value::as_object_mut);
         let content = content.map(|content| {
@@ -253,8 +273,11 @@ fn problems_by_status(route: &Route) -> BTreeMap<String, String> {
 /// Describes the request that a webhook endpoint receives for an event of this type.
 fn webhook_operation(kind: &str) -> Value {
     let header = |name: &str, description: &str| json!({"name": name, "in": "header", "required": true, "description": description, "schema": {"type": "string"}});
-    let schema = json!({"$ref": "#/components/schemas/Event"});
+    let name = if kind.starts_with("received.") { "ReceivedEvent" } else { "Event" };
+    let schema = json!({"$ref": format!("#/components/schemas/{name}")});
     let summary = match kind {
+        "received.arrived" => "A mail to one of your addresses has arrived".to_owned(),
+        "received.ended" => "A received mail has reached its final stage".to_owned(),
         Event::REPORT => {
             "A mail server has reported on a mail, or its recipient has met an obstacle".to_owned()
         }

@@ -15,7 +15,7 @@ use super::error_response::{Code, Problem};
 use super::idempotency::{ApiResponse, run_idempotently};
 use super::request_digest::RequestDigest;
 use super::{SharedApi, body};
-use crate::model::{ApiKey, Event};
+use crate::model::{ApiKey, Event, KeyPurpose, ReceivedTopic};
 use crate::services::webhooks::signature;
 use crate::storage::store::webhooks::Endpoint;
 
@@ -30,7 +30,8 @@ pub(super) struct NewWebhook {
     /// The URL to which the gateway posts events. It must begin with `https://` and have a public IP address.
     #[schema(format = "uri", example = "https://example.org/fairpost")]
     url: String,
-    /// The event types to subscribe to. The default is all.
+    /// The event types to subscribe to: `mail.…` with a key that sends, and `received.…` with one that receives. The
+    /// default is all of those.
     #[schema(example = json!(["mail.accepted", "mail.refused"]))]
     events: Option<Vec<String>>,
 }
@@ -44,7 +45,7 @@ pub(super) struct Webhook {
     /// The URL to which events are posted.
     #[schema(format = "uri", example = "https://example.org/fairpost")]
     url: String,
-    /// The event types that it subscribes to; empty means all.
+    /// The event types that it subscribes to; empty means all that begin with `mail.`.
     #[schema(example = json!(["mail.accepted", "mail.refused"]))]
     events: Vec<String>,
     /// When it was created.
@@ -114,11 +115,14 @@ pub(super) async fn add(
     if request.url.contains('\0') {
         return Err(Problem::invalid_field("url", "The URL has a NUL character: remove it."));
     }
-    let kinds = Event::kinds();
+    let kinds = if key.purpose == KeyPurpose::Receive { ReceivedTopic::kinds() } else { Event::kinds() };
     if let Some(unknown) = request.events.iter().flatten().find(|event| !kinds.contains(event)) {
         let detail = format!("{unknown:?} is not one of {}.", kinds.join(", "));
         return Err(Problem::invalid_field("events", detail));
     }
+    // An empty list stands for the events about sent mails.
+    let events = request.events.filter(|events| !events.is_empty());
+    let events = events.or((key.purpose == KeyPurpose::Receive).then_some(kinds)).unwrap_or_default();
     let work = async |_| {
         let secret = signature::new_secret();
         let mut id = [0; 8];
@@ -126,7 +130,7 @@ pub(super) async fn add(
         let endpoint = Endpoint {
             id: format!("whk_{}", hex::encode(id)),
             url: request.url,
-            events: request.events.unwrap_or_default(),
+            events,
             secret: api.gateway.vault.encrypt(secret.as_bytes()).map_err(Problem::internal)?,
             old_secret: None,
             created: fairpost::now(),
@@ -148,12 +152,12 @@ pub(super) async fn add(
 
 /// List endpoints
 #[utoipa::path(get, path = "/v1/webhooks", operation_id = "list_webhooks", tag = "Webhooks",
-    responses((status = 200, description = "All endpoints of the key's owner.", body = WebhookList)))]
+    responses((status = 200, description = "The owner's endpoints for the key's purpose.", body = WebhookList)))]
 pub(super) async fn list(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
 ) -> Result<Json<WebhookList>, Problem> {
-    let endpoints = api.gateway.webhooks.endpoints.list(&key.owner).await?;
+    let endpoints = endpoints_of(&api, &key).await?;
     let webhooks = endpoints.iter().map(|endpoint| Webhook::new(endpoint, None)).collect();
     Ok(Json(WebhookList { webhooks }))
 }
@@ -170,12 +174,18 @@ pub(super) async fn show(
     Ok(Json(Webhook::new(&find_owned_endpoint(&api, &key, &id).await?, None)))
 }
 
+/// The endpoints of the key's owner that serve the key's purpose.
+async fn endpoints_of(api: &SharedApi, key: &ApiKey) -> Result<Vec<Endpoint>, Problem> {
+    let endpoints = api.gateway.webhooks.endpoints.list(&key.owner).await?;
+    Ok(endpoints.into_iter().filter(|endpoint| endpoint.purpose() == key.purpose).collect())
+}
+
 pub(super) async fn find_owned_endpoint(
     api: &SharedApi,
     key: &ApiKey,
     id: &str,
 ) -> Result<Endpoint, Problem> {
-    let endpoints = api.gateway.webhooks.endpoints.list(&key.owner).await?;
+    let endpoints = endpoints_of(api, key).await?;
     endpoints.into_iter().find(|endpoint| endpoint.id == id).ok_or_else(|| unknown_endpoint(id))
 }
 
@@ -243,7 +253,7 @@ pub(super) async fn roll_secret(
 
 /// Enable an endpoint again
 ///
-/// The events that it missed while it was disabled are in `GET /v1/events`.
+/// The events that it missed while it was disabled are in `GET /v1/events`, or in `GET /v1/received`.
 #[utoipa::path(post, path = "/v1/webhooks/{id}/enable", operation_id = "enable_webhook", tag = "Webhooks",
     params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
     responses((status = 200, description = "The endpoint receives events from now on.", body = Webhook)))]
@@ -252,9 +262,8 @@ pub(super) async fn enable(
     key: Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Json<Webhook>, Problem> {
-    if !state.gateway.webhooks.endpoints.enable(&key.owner, &id).await? {
-        return Err(unknown_endpoint(&id));
-    }
+    find_owned_endpoint(&state, &key, &id).await?;
+    state.gateway.webhooks.endpoints.enable(&key.owner, &id).await?;
     show(state, key, Path(id)).await
 }
 
@@ -267,6 +276,7 @@ pub(super) async fn remove(
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<StatusCode, Problem> {
+    find_owned_endpoint(&api, &key, &id).await?;
     let is_removed = api.gateway.webhooks.endpoints.remove(&key.owner, &id).await?;
     if is_removed { Ok(StatusCode::NO_CONTENT) } else { Err(unknown_endpoint(&id)) }
 }

@@ -17,7 +17,8 @@ use super::session::Envelope;
 use crate::delivery::certify_mail::mail_header::{self, MailHeader};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
-use crate::model::{MailForPickup, MailOptions, random_id, sealed_file};
+use crate::delivery::received;
+use crate::model::{MailOptions, sealed_file};
 use crate::services::smtp::{self, OutgoingMail, SEALED_MARKER_FIELD};
 use crate::storage::files::SpooledBuffer;
 
@@ -86,6 +87,13 @@ async fn with_pickup_link(
     let (mail, sealed) = spawn_blocking(move || find_sealed_part(&domain, mail)).await??;
     let Some((sealed, outer_header)) = sealed else { return Ok(mail) };
     let terms = sealed.terms().clone();
+    // This gateway's own invitation has its link already. Only a restore can have lost another provider's mail since.
+    if outer_header.is_own_invitation
+        && (gateway.config.is_customer(&terms.sender.address)
+            || gateway.store.delivery_by_exchange(&terms.exchange().to_string()).await?.is_some())
+    {
+        return Ok(mail);
+    }
     let cluster = gateway.clusters.iter().find(|cluster| cluster.trust().cluster() == terms.cluster);
     let Some(cluster) =
         cluster.filter(|_| terms.recipient.address.as_str().eq_ignore_ascii_case(recipient.as_str()))
@@ -98,34 +106,12 @@ async fn with_pickup_link(
         return Ok(mail);
     }
     let exchange = terms.exchange().to_string();
-    let link = match gateway.store.delivery_by_exchange(&exchange).await? {
-        Some(stored) => stored.link,
-        None => {
-            // Fail while the file store is not this database's, as with an empty mount point.
-            if gateway.health.has_wrong_file_store.load(std::sync::atomic::Ordering::Relaxed) {
-                gateway.store.expect_own_files().await?;
-            }
-            let mut sealed = sealed;
-            let sealed_part = spawn_blocking(move || SpooledBuffer::of(sealed.part()?)).await??;
-            gateway.store.files().put(&sealed_file(&exchange), sealed_part).await?;
-            let delivery = MailForPickup {
-                link: random_id(),
-                exchange: exchange.clone(),
-                cluster: cluster.name.clone(),
-                sender: terms.sender.address.clone(),
-                recipient: terms.recipient.address.clone(),
-                language: gateway.config.language.clone(),
-                protocol: terms.protocol,
-                created: terms.created,
-                expires: terms.expires,
-                identity: None,
-                verdict: None,
-                token: None,
-            };
-            gateway.store.add_delivery(&delivery).await?;
-            let stored = gateway.store.delivery_by_exchange(&exchange).await?;
-            stored.map_or(delivery.link, |stored| stored.link)
-        }
+    if outer_header.is_answered_at_sender {
+        received::note_inbound(gateway, &cluster.name, &sealed).await?;
+        return Ok(mail);
+    }
+    let Some(link) = Box::pin(received::store_inbound(gateway, &cluster.name, sealed)).await? else {
+        return Ok(mail);
     };
     let Some(pickup_url) = smtp::page(&gateway.config, &link) else { return Ok(mail) };
     let Some(sealed_part) = gateway.store.files().read(&sealed_file(&exchange)).await? else {
@@ -149,27 +135,24 @@ async fn with_pickup_link(
     Ok(spawn_blocking(move || message.write(&brand, &texts)).await??)
 }
 
-/// The header fields that are copied from the mail around a sealed part.
+/// What is needed of the header of the mail around a sealed part.
 struct OuterHeader {
     message_id: String,
     /// The trace fields, such as `Received`: Postfix counts them to detect loops, and filters read them.
     trace: Vec<u8>,
+    is_own_invitation: bool,
+    /// Whether only the sender's gateway has the key that signs the answer.
+    is_answered_at_sender: bool,
 }
 
-/// Looks for a sealed part that this gateway has not already handled. Also returns the mail, rewound.
+/// Looks for a sealed part. Also returns the mail, rewound.
 fn find_sealed_part(
     domain: &str,
     mut mail: SpooledBuffer,
 ) -> anyhow::Result<(SpooledBuffer, Option<(SealedMail, OuterHeader)>)> {
     let header = MailHeader::read(&mut mail)?;
     mail.rewind()?;
-    let has_usable_pickup_link = |header: &MailHeader| {
-        header.count(PICKUP_AT_SENDER) > 0
-            || header.values(SEALED_MARKER_FIELD).any(|mark| mark.eq_ignore_ascii_case(domain))
-    };
-    let Some(header) = header.filter(|header| !has_usable_pickup_link(header)) else {
-        return Ok((mail, None));
-    };
+    let Some(header) = header else { return Ok((mail, None)) };
     // Most mails have no sealed part, and nothing of them is stored.
     let sealed = SealedMail::read(&mut mail).ok();
     mail.rewind()?;
@@ -181,7 +164,9 @@ fn find_sealed_part(
         format!("{exchange}@{domain}")
     });
     let trace = header.trace().collect::<Vec<_>>().concat();
-    Ok((mail, Some((sealed, OuterHeader { message_id, trace }))))
+    let is_own_invitation = header.values(SEALED_MARKER_FIELD).any(|mark| mark.eq_ignore_ascii_case(domain));
+    let is_answered_at_sender = header.count(PICKUP_AT_SENDER) > 0;
+    Ok((mail, Some((sealed, OuterHeader { message_id, trace, is_own_invitation, is_answered_at_sender }))))
 }
 
 /// Whether a Message-ID is one that can be written again: without the quotes and brackets that RFC 5322 allows in it,

@@ -8,17 +8,17 @@ use axum::response::Response;
 use fairpost::Verdict;
 use maud::html;
 
-use super::cluster_and_smtp_calls::{RecipientRequest, ReinjectionRoute};
 use super::confirmation::obtain::{self, ConfirmationResult};
 use super::forms::{self, DecisionForm};
 use super::landing::{self, FormError};
 use super::parts::{self, notice_page, storage_error_page};
 use super::request_context::{MailPageContext, MailState};
 use super::second_factor::{self, SecondFactorResult};
-use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
 use super::{layout, one_time_code_mail, sessions};
 use crate::common::metrics;
-use crate::delivery::evidence;
+use crate::delivery::answer::cluster_and_smtp_calls::{RecipientRequest, ReinjectionRoute};
+use crate::delivery::answer::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
+use crate::delivery::{answer, evidence};
 use crate::frontends::pages::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use crate::model::{Obstacle, Purpose, SecondFactor, TimelineEventKind};
 use crate::services::smtp::{self, ReturnPath};
@@ -134,7 +134,9 @@ async fn handle_decision(
         needs_confirmation: context.confirming_provider().is_some(),
     };
     if state == MailState::Open {
-        record_answer(context, request).await?;
+        let (gateway, factor) =
+            (&context.pickup.gateway, context.second_factor().map_or("", SecondFactor::name));
+        answer::record(gateway, &context.delivery, context.sent_mail.as_ref(), request, factor).await?;
         match Box::pin(obtain::check(context, form, request)).await? {
             ConfirmationResult::Ready(confirmation) => credentials.confirmation = confirmation,
             ConfirmationResult::Pending(page) => return Ok(page),
@@ -143,14 +145,14 @@ async fn handle_decision(
     // An accepted mail gets here only if its token and proof are lost, so the cluster is asked for the token again.
     let cluster_request = if state == MailState::Accepted { RecipientRequest::QueryVerdict } else { request };
     let result = sign_receipt_or_refusal::submit_answer(
-        context.pickup.clone(),
+        context.pickup.agent(),
         context.delivery.clone(),
         cluster_request,
         credentials,
     )
     .await;
     let store = &context.pickup.gateway.store;
-    match (obstacle(&result), state) {
+    match (answer::obstacle(&result), state) {
         (Some((obstacle, reason)), MailState::Open) => {
             store.add_obstacle(&context.delivery.exchange, obstacle, reason).await?
         }
@@ -190,47 +192,6 @@ async fn restore_token_from_proof(context: &MailPageContext) -> anyhow::Result<b
     let verdict = fairpost::verify::verify(&proof, &proof.trust)?.verdict;
     gateway.store.keep_verdict(&context.delivery.link, verdict.code(), &proof.token.to_bytes()).await?;
     Ok(verdict == Verdict::Released)
-}
-
-/// Why an authenticated recipient's answer did not count, unless that has been reported already.
-const fn obstacle(result: &anyhow::Result<AcceptOrDeclineResult>) -> Option<(Obstacle, &'static str)> {
-    match result {
-        Ok(AcceptOrDeclineResult::Unreachable) => {
-            Some((Obstacle::Service, "the cluster could not be reached"))
-        }
-        Ok(AcceptOrDeclineResult::RecipientKeyNotHeld) => {
-            Some((Obstacle::Service, "the mail is sealed for a key that the gateway does not have"))
-        }
-        Ok(AcceptOrDeclineResult::FileLost) => Some((Obstacle::File, "")),
-        Err(_) => Some((Obstacle::Service, "an internal error occurred in the gateway")),
-        Ok(_) => None,
-    }
-}
-
-async fn record_answer(context: &MailPageContext, request: RecipientRequest) -> anyhow::Result<()> {
-    let (store, exchange, event_kind) =
-        (&context.pickup.gateway.store, &context.delivery.exchange, TimelineEventKind::Authenticated);
-    // While the recipient waits for a confirmation, every press of the button comes here.
-    let timeline =
-        if context.confirming_provider().is_some() { store.timeline(exchange).await? } else { Vec::new() };
-    let is_new = |event_kind| timeline.iter().all(|entry| entry.step != event_kind);
-    if is_new(event_kind) {
-        store
-            .add_timeline_entry(exchange, event_kind, context.second_factor().map_or("", SecondFactor::name))
-            .await?;
-    }
-    let choice = match request {
-        RecipientRequest::Decline => TimelineEventKind::ChoseToDecline,
-        _ => TimelineEventKind::ChoseToAccept,
-    };
-    store.begin_answer(&context.delivery, choice, context.sent_mail.is_none()).await?;
-    if let Some(name) =
-        context.confirming_provider().filter(|_| is_new(TimelineEventKind::ConfirmationAwaited))
-    {
-        let label = context.pickup.gateway.config.confirmer_label(name);
-        store.add_timeline_entry(exchange, TimelineEventKind::ConfirmationAwaited, label).await?;
-    }
-    Ok(())
 }
 
 /// The error page for an invalid code; `None` for the correct one. A wrong code is counted, but not logged.

@@ -7,10 +7,8 @@ use maud::{Markup, html};
 use super::mail_access::{ReadError, or_error_page};
 use super::parts::notice_page;
 use super::request_context::{MailPageContext, MailState};
-use super::sign_receipt_or_refusal;
-use crate::delivery::evidence;
+use crate::delivery::answer::documents;
 use crate::frontends::http_transfer::download;
-use crate::storage::files::SpooledBuffer;
 
 /// `GET /m/LINK/certificate`. The certificate of an accepted mail embeds the mail, and so requires the one-time code.
 /// Any other reveals only what the link does, and the timeline.
@@ -33,44 +31,20 @@ async fn download_certificate(context: &MailPageContext) -> Result<Response, Rea
     if !matches!(context.mail_state(), MailState::Ended(_)) && !context.may_read().await? {
         return Err(ReadError::NoSession);
     }
-    let pdf = certificate(context).await.unwrap_or_else(|error| {
-        tracing::warn!(
-            exchange = context.delivery.exchange,
-            "cannot create a recipient's delivery certificate now: {error:#}"
-        );
-        None
-    });
+    let agent = context.pickup.agent();
+    let pdf = documents::certificate(&agent, &context.delivery, context.sent_mail.as_ref())
+        .await
+        .unwrap_or_else(|error| {
+            tracing::warn!(
+                exchange = context.delivery.exchange,
+                "cannot create a recipient's delivery certificate now: {error:#}"
+            );
+            None
+        });
     let Some(pdf) = pdf else {
         let retry =
             html! { a.button href=(context.path("/certificate")) { (context.translate("fault-try-again")) } };
         return Ok(notice_page(context, StatusCode::SERVICE_UNAVAILABLE, "copy-later", &retry));
     };
     Ok(download(&context.headers, "certificate.pdf", "application/pdf", pdf).await?)
-}
-
-async fn certificate(context: &MailPageContext) -> anyhow::Result<Option<SpooledBuffer>> {
-    let (gateway, delivery) = (&context.pickup.gateway, &context.delivery);
-    if let Some(mail) = &context.sent_mail {
-        return evidence::recipient_certificate(gateway, mail).await;
-    }
-    if delivery.verdict.is_none() {
-        return Ok(None);
-    }
-    if let Some(stored) = gateway.store.files().read(&delivery.certificate_file()).await? {
-        return Ok(Some(stored));
-    }
-    let sealed = sign_receipt_or_refusal::sealed_file(&context.pickup, delivery).await?;
-    let plaintext = match context.mail_state() {
-        MailState::Accepted if !evidence::can_embed(&sealed) => {
-            Some(sign_receipt_or_refusal::open(&context.pickup, delivery, sealed).await?)
-        }
-        _ => None,
-    };
-    evidence::inbound_certificate(
-        gateway,
-        delivery,
-        sign_receipt_or_refusal::prove(&context.pickup, delivery).await?,
-        plaintext,
-    )
-    .await
 }

@@ -4,7 +4,7 @@ use axum::response::Response;
 
 use super::mail_access::{self, PROOF_FILE_NAME, ReadError, open, or_error_page};
 use super::request_context::MailPageContext;
-use super::sign_receipt_or_refusal::{self, DecryptMailError};
+use crate::delivery::answer::sign_receipt_or_refusal::{self, DecryptMailError};
 use crate::frontends::http_transfer::download;
 
 /// `GET /m/LINK/mail/proof`
@@ -19,7 +19,7 @@ pub(super) async fn sealed_mail(context: MailPageContext) -> Response {
 
 async fn proof_file(context: &MailPageContext) -> Result<Response, ReadError> {
     expect_fraud(context).await?;
-    let proof = sign_receipt_or_refusal::prove_fraud(&context.pickup, &context.delivery)
+    let proof = sign_receipt_or_refusal::prove_fraud(&context.pickup.agent(), &context.delivery)
         .await
         .map_err(ReadError::Mail)?;
     Ok(download(&axum::http::HeaderMap::new(), PROOF_FILE_NAME, "application/cbor", proof.to_bytes().into())

@@ -15,9 +15,9 @@ use fairpost::{Address, Timestamp};
 use maud::html;
 use serde::Deserialize;
 
-use super::cluster_and_smtp_calls::ReinjectionRoute;
 use super::language_and_branding::LanguageAndBranding;
 use super::{Pickup, layout};
+use crate::delivery::answer::cluster_and_smtp_calls::ReinjectionRoute;
 use crate::delivery::message::{Message, TextBlock, number_fact};
 use crate::frontends::pages::one_time_codes::HOUR;
 use crate::model::{MailForPickup, address_hash, random_id};

@@ -11,8 +11,8 @@ use maud::{Markup, html};
 use super::opened_mails::{self, OpenedMail};
 use super::parts::{notice_page, redirect, storage_error_page};
 use super::request_context::{MailPageContext, MailState};
-use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use super::{layout, second_factor};
+use crate::delivery::answer::sign_receipt_or_refusal::{self, DecryptMailError};
 use crate::frontends::http_transfer::download;
 
 pub(super) const PROOF_FILE_NAME: &str = "proof.cbor";
@@ -91,7 +91,7 @@ pub(super) async fn sealed_file(context: &MailPageContext) -> Result<Response, R
     if context.mail_state() != MailState::Open && !context.may_read().await? {
         return Err(ReadError::NoSession);
     }
-    let file = sign_receipt_or_refusal::sealed_file(&context.pickup, &context.delivery)
+    let file = sign_receipt_or_refusal::sealed_file(&context.pickup.agent(), &context.delivery)
         .await
         .map_err(ReadError::Mail)?;
     Ok(download(&context.headers, "message.fairpost", "application/octet-stream", file).await?)

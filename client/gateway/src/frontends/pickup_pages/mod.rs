@@ -26,7 +26,6 @@
 //!   (`fairpost_mime::mail_viewer`).
 
 mod accept_or_decline;
-mod cluster_and_smtp_calls;
 mod confirmation;
 mod delivery_certificate;
 mod forms;
@@ -45,7 +44,6 @@ mod read_mail;
 mod request_context;
 mod second_factor;
 mod sessions;
-mod sign_receipt_or_refusal;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -61,10 +59,11 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use crate::config::PickupPagesConfig as Settings;
+use crate::delivery::answer::RecipientAgent;
+use crate::delivery::answer::cluster_and_smtp_calls::ClusterAndSmtpClient;
 use crate::delivery::gateway::Gateway;
 use crate::frontends::pages::{browser_security, idle_timeout};
 use crate::services::confirmers;
-use cluster_and_smtp_calls::ClusterAndSmtpClient;
 
 /// Serves the pages until the gateway shuts down.
 ///
@@ -106,6 +105,10 @@ impl Pickup {
             opened_mails: Arc::new(opened_mails::OpenedMails::new()),
             lost_link_permits: Arc::new(Semaphore::new(lost_link::MAX_CONCURRENT_REQUESTS)),
         }))
+    }
+
+    fn agent(&self) -> RecipientAgent {
+        RecipientAgent { gateway: Arc::clone(&self.gateway), backend: Arc::clone(&self.backend) }
     }
 
     fn is_https(&self) -> bool {

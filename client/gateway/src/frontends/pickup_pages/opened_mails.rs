@@ -13,8 +13,8 @@ use tokio::task::spawn_blocking;
 
 use super::Pickup;
 use super::request_context::MailPageContext;
-use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use crate::common::i18n::LocalizedTexts;
+use crate::delivery::answer::sign_receipt_or_refusal::{self, DecryptMailError};
 use crate::model::MailForPickup;
 
 /// A smaller mail is decrypted for each request.
@@ -128,14 +128,14 @@ async fn decrypt(
     delivery: &MailForPickup,
     texts: LocalizedTexts,
 ) -> Result<Arc<OpenedMail>, DecryptMailError> {
-    let sealed = sign_receipt_or_refusal::sealed_file(pickup, delivery).await?;
+    let sealed = sign_receipt_or_refusal::sealed_file(&pickup.agent(), delivery).await?;
     let size = sealed.size().map_err(other_error)?;
     let _permit = if size >= MIN_BYTES_NEEDING_PERMIT {
         pickup.opened_mails.decryption_permits.acquire().await.ok()
     } else {
         None
     };
-    let content = sign_receipt_or_refusal::open(pickup, delivery, sealed).await?;
+    let content = sign_receipt_or_refusal::open(&pickup.agent(), delivery, sealed).await?;
     let parse = move || {
         let content = TempFileRange::new(content)?;
         let structure = MailStructure::read(&content, &texts)?;

@@ -22,7 +22,8 @@ use super::mail_access::{ReadError, close, open, or_error_page, sealed_file};
 use super::opened_mails::OpenedMail;
 use super::parts::{self, notice_page, sealed_mail_link};
 use super::request_context::{MailPageContext, no_mail_page};
-use super::{delivery_certificate, layout, sessions, sign_receipt_or_refusal};
+use super::{delivery_certificate, layout, sessions};
+use crate::delivery::answer::sign_receipt_or_refusal;
 use crate::frontends::http_transfer::Download;
 use crate::frontends::pages;
 use crate::frontends::pages::browser_security::then_clear_cache;
@@ -210,7 +211,8 @@ async fn acceptance_time(context: &MailPageContext, opened_mail: &OpenedMail) ->
     if decided_at.is_some() || !can_be_mailed(context, opened_mail) {
         return decided_at;
     }
-    let proof = Box::pin(sign_receipt_or_refusal::prove(&context.pickup, &context.delivery));
+    let agent = context.pickup.agent();
+    let proof = Box::pin(sign_receipt_or_refusal::prove(&agent, &context.delivery));
     Some(tokio::time::timeout(ACCEPTANCE_TIME_TIMEOUT, proof).await.ok()?.ok()?.certificate.leaf().time)
 }
 

@@ -7,12 +7,13 @@ use axum::http::header::{COOKIE, HeaderMap};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use fairpost::{Protocol, Timestamp, Verdict};
+use fairpost::Timestamp;
 
-use super::cluster_and_smtp_calls::ReinjectionRoute;
 use super::language_and_branding::LanguageAndBranding;
 use super::{Pickup, layout, sessions};
-use crate::model::{Mail, MailForPickup, SecondFactor, Stage};
+pub(super) use crate::delivery::answer::MailState;
+use crate::delivery::answer::cluster_and_smtp_calls::ReinjectionRoute;
+use crate::model::{Mail, MailForPickup, SecondFactor};
 use crate::services::smtp::ReturnPath;
 
 /// The context of a request for one of a mail's pages.
@@ -25,20 +26,6 @@ pub(super) struct MailPageContext {
     pub(super) cookies: String,
     pub(super) headers: HeaderMap,
     pub(super) now: Timestamp,
-}
-
-/// A mail's state from the recipient's point of view.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MailState {
-    /// It can be accepted.
-    Open,
-    Accepted,
-    /// Its deadline has passed, but it may have been accepted in time: only the cluster knows.
-    PastDeadline,
-    /// It has this verdict, and will never be opened.
-    Ended(Verdict),
-    /// It has no verdict, and its cluster can no longer reach one.
-    Undecidable,
 }
 
 impl MailPageContext {
@@ -107,28 +94,7 @@ impl MailPageContext {
 
     /// The mail's state as far as this gateway knows, without asking the cluster.
     pub(super) fn mail_state(&self) -> MailState {
-        let delivery = &self.delivery;
-        match delivery.verdict.and_then(Verdict::from_code) {
-            Some(Verdict::Released) => return MailState::Accepted,
-            Some(verdict) => return MailState::Ended(verdict),
-            None => {}
-        }
-        // The sender's record of the mail may have a verdict that the recipient's lacks.
-        match self.sent_mail.as_ref().map(|mail| mail.stage) {
-            Some(Stage::Accepted) => MailState::Accepted,
-            Some(Stage::Refused) => MailState::Ended(Verdict::Refused),
-            Some(Stage::Expired) => MailState::Ended(Verdict::Expired),
-            Some(Stage::Withdrawn | Stage::Undeliverable) => MailState::Ended(Verdict::Withdrawn),
-            _ if self.sent_mail.as_ref().and_then(Mail::undecidable_since).is_some() => {
-                MailState::Undecidable
-            }
-            _ if self.now < delivery.expires => MailState::Open,
-            // Accepting needs an identity, so a mail without one can't have been accepted in time.
-            _ if delivery.identity.is_some() || delivery.protocol == Protocol::Cmp2 => {
-                MailState::PastDeadline
-            }
-            _ => MailState::Ended(Verdict::Expired),
-        }
+        MailState::of(&self.delivery, self.sent_mail.as_ref(), self.now)
     }
 
     /// None if the link leads to no mail.

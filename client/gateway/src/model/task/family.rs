@@ -95,6 +95,9 @@ families! {
     POST: "post", Background, 1;
     CALL: "call", Background, 1;
     CALL_REPORT: "call-report", Background, 1;
+    CALL_RECEIVED: "call-received", Background, 1;
+    RECEIVE: "receive", Background, 2;
+    ERASE: "erase", Background, 4;
     FOLLOW: "follow", Background, 2;
     WITHDRAW: "withdraw", Background, 2;
     ROW: "row", Background, 3;

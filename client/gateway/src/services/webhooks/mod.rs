@@ -31,7 +31,7 @@ use tokio::time::timeout;
 
 use crate::common::metrics;
 use crate::config;
-use crate::model::{EventTopic, Mail, TaskOutcome};
+use crate::model::{EventTopic, Mail, ReceivedEvent, ReceivedTopic, TaskOutcome};
 use crate::services::ssrf_guard::proxy;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::Store;
@@ -114,7 +114,37 @@ impl Webhooks {
             self.endpoints.remove_deliveries(&id).await?;
             return Ok(TaskOutcome::Done);
         };
-        let body: Arc<str> = serde_json::to_string(&event)?.into();
+        self.make_calls(&id, calls, serde_json::to_string(&event)?.into(), now).await
+    }
+
+    /// Like `deliver_event`, to the endpoints of a mail's recipient.
+    pub(crate) async fn deliver_received_event(
+        &self,
+        exchange: &str,
+        topic: ReceivedTopic,
+        now: Timestamp,
+    ) -> anyhow::Result<TaskOutcome> {
+        let Some(mail) = self.store.received(exchange).await? else { return Ok(TaskOutcome::Done) };
+        if !self.store.is_for_current_owner(&mail).await? {
+            return Ok(TaskOutcome::Done);
+        }
+        let id = topic.event_id(exchange);
+        let calls = self.endpoints.get_or_create_deliveries(&id, &topic.kind(), &mail.recipient, now).await?;
+        let Some(created_at) = calls.iter().map(|call| call.created).min() else {
+            return Ok(TaskOutcome::Done);
+        };
+        let body = serde_json::to_string(&ReceivedEvent::new(&mail, topic, created_at))?;
+        self.make_calls(&id, calls, body.into(), now).await
+    }
+
+    /// Makes those calls of the event `id` that are due.
+    async fn make_calls(
+        &self,
+        id: &str,
+        calls: Vec<PendingDelivery>,
+        body: Arc<str>,
+        now: Timestamp,
+    ) -> anyhow::Result<TaskOutcome> {
         let mut attempts = Vec::new();
         for call in calls.into_iter().filter(|call| call.next_attempt_at.is_some_and(|due_at| due_at <= now))
         {
@@ -141,17 +171,11 @@ impl Webhooks {
         }
         // Slower attempts continue in the background.
         let _ = timeout(FOREGROUND_TIMEOUT, join_all(attempts)).await;
-        match self
-            .endpoints
-            .stored_deliveries(&id)
-            .await?
-            .iter()
-            .filter_map(|call| call.next_attempt_at)
-            .min()
+        match self.endpoints.stored_deliveries(id).await?.iter().filter_map(|call| call.next_attempt_at).min()
         {
             Some(due_at) => Ok(TaskOutcome::Again(due_at)),
             None => {
-                self.endpoints.remove_deliveries(&id).await?;
+                self.endpoints.remove_deliveries(id).await?;
                 Ok(TaskOutcome::Done)
             }
         }

@@ -5,13 +5,25 @@ use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
 use super::{Database, Result, address, millis, time};
-use crate::model::{AddressOrDomain, ApiKey};
+use crate::model::{AddressOrDomain, ApiKey, KeyPurpose};
+
+/// Precedes the stored hash of a key for receiving. Gateways before 0.9.0 then don't find it, whereas they would ignore
+/// a column, and let the key send.
+const RECEIVING_PREFIX: &str = "receive:";
+
+/// The SQL condition for the rows of `api_keys` with this purpose.
+pub(super) fn has_purpose_sql(purpose: KeyPurpose) -> String {
+    let negation = if purpose == KeyPurpose::Send { "NOT " } else { "" };
+    format!("hash {negation}LIKE '{RECEIVING_PREFIX}%'")
+}
 
 impl Database {
     pub(crate) async fn add_api_key(&self, key: &ApiKey, hash: &str) -> Result<()> {
         let query =
             "INSERT INTO api_keys (id, hash, owner, name, created, used) VALUES ($1, $2, $3, $4, $5, 0)";
-        let query = sqlx::query(query).bind(&key.id).bind(hash).bind(key.owner.to_string());
+        let prefix = if key.purpose == KeyPurpose::Receive { RECEIVING_PREFIX } else { "" };
+        let query =
+            sqlx::query(query).bind(&key.id).bind(format!("{prefix}{hash}")).bind(key.owner.to_string());
         self.execute(query.bind(&key.name).bind(millis(key.created))).await.map(drop)
     }
 
@@ -38,7 +50,8 @@ impl Database {
     }
 
     pub(crate) async fn api_key(&self, hash: &str) -> Result<Option<ApiKey>> {
-        let query = sqlx::query(select!(api_keys, "WHERE hash = $1")).bind(hash);
+        let query = sqlx::query(select!(api_keys, "WHERE hash IN ($1, $2)"));
+        let query = query.bind(hash).bind(format!("{RECEIVING_PREFIX}{hash}"));
         self.fetch_optional(query).await?.as_ref().map(from_row).transpose()
     }
 
@@ -56,6 +69,10 @@ fn from_row(row: &AnyRow) -> Result<ApiKey> {
             AddressOrDomain::Address(address(row, "owner")?)
         } else {
             AddressOrDomain::Domain(owner)
+        },
+        purpose: match row.try_get::<&str, _>("hash")?.starts_with(RECEIVING_PREFIX) {
+            true => KeyPurpose::Receive,
+            false => KeyPurpose::Send,
         },
         name: row.try_get("name")?,
         created: time(row.try_get("created")?),

@@ -10,7 +10,8 @@ impl Store {
     /// The exchanges of customers' and other providers' mails to this address, the newest first.
     pub(crate) async fn exchanges_to(&self, recipient: &Address, limit: u32) -> Result<Vec<String>> {
         let query = "SELECT exchange, created FROM mails WHERE lower(recipient) = $1 UNION \
-                     SELECT exchange, created FROM deliveries WHERE lower(recipient) = $1 \
+                     SELECT exchange, created FROM deliveries WHERE lower(recipient) = $1 UNION \
+                     SELECT exchange, created FROM received_mails WHERE lower(recipient) = $1 \
                      ORDER BY created DESC, exchange LIMIT $2";
         let query = sqlx::query(query).bind(recipient.as_str().to_ascii_lowercase()).bind(i64::from(limit));
         self.database.fetch_all(query).await?.iter().map(|row| row.try_get("exchange")).collect()

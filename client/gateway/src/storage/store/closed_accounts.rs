@@ -44,6 +44,8 @@ pub struct Closing {
     pub mails: u64,
     /// Those of them that stay open.
     pub open_mails: u64,
+    /// Received mails that are kept.
+    pub received_mails: u64,
     /// The mailings' letters that are signed but have not left. They are withdrawn.
     pub unsent_letters: u64,
 }
@@ -144,9 +146,14 @@ impl Store {
             return Ok(at);
         }
         // A gateway's clock may be ahead of this one.
-        let query = sqlx::query("SELECT COALESCE(MAX(created), 0) AS number FROM mails WHERE domain = $1");
-        let newest_mail_at =
-            time(read_count(&self.database.fetch_all(query.bind(domain)).await?)?.try_into()?);
+        let query = sqlx::query(
+            "SELECT COALESCE(MAX(created), 0) AS number FROM (SELECT MAX(created) AS created FROM mails \
+             WHERE domain = $1 UNION SELECT MAX(created) FROM received_mails WHERE domain = $1 AND created <= $2) \
+             AS newest",
+        );
+        // Another provider dates its mails itself, and must not be able to block the closing.
+        let query = query.bind(domain).bind(millis(now.plus(MAX_SKEW)));
+        let newest_mail_at = time(read_count(&self.database.fetch_all(query).await?)?.try_into()?);
         ensure!(
             newest_mail_at <= now.plus(MAX_SKEW),
             "{domain} has a mail dated {newest_mail_at}, so closing would also hide a new owner's mails until then: \
@@ -311,6 +318,7 @@ impl Database {
                 &format!("{mail_filter} AND {} AND NOT ({is_unsent})", Mail::is_open_sql()),
             )
             .await?,
+            received_mails: count("received_mails", &mail_filter).await?,
             unsent_letters: count("mails", &is_unsent).await?,
         })
     }

@@ -4,7 +4,7 @@
 #[rustfmt::skip]
 macro_rules! columns {
     (api_calls) => { "event, webhook, created, due, tries" };
-    (api_keys) => { "id, owner, name, created, used" };
+    (api_keys) => { "id, hash, owner, name, created, used" };
     (api_requests) => { "request, created, lease, answer" };
     (api_webhooks) => { "id, url, events, secret, created, failing, failure, disabled, old_secret, old_secret_until" };
     (confirmations) => { "nro_digest, link_digest, ends, request, confirmation" };
@@ -23,6 +23,11 @@ macro_rules! columns {
     (pickup_codes) => { "code, made, counted_from, sent, wrong, closed_until, return_id, bounced" };
     (portal_drafts) => { "id, address, changed, lease, sent, fields, progress" };
     (portal_sessions) => { "address, account, provider_session, created, ends, content" };
+    (received_mails) => {
+        "exchange, cluster, sender, recipient, language, protocol, created, expires, is_guarded, stage, decided, \
+         feed_number, (SELECT verdict FROM deliveries WHERE deliveries.exchange = received_mails.exchange \
+         AND token IS NOT NULL) AS pickup_verdict"
+    };
     (retention) => { "setting, in_force, lowered_to, lowered_from" };
     (return_paths) => { "mail, purpose, envelope_id, offered" };
     (timeline) => { "step, happened, detail" };

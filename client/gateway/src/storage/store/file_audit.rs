@@ -167,10 +167,9 @@ impl Store {
 
     async fn known_exchanges(&self, names: &[String]) -> sqlx::Result<HashSet<String>> {
         let placeholders = super::placeholders(names.len());
-        let query = format!(
-            "SELECT exchange FROM mails WHERE exchange IN ({placeholders}) \
-             UNION SELECT exchange FROM deliveries WHERE exchange IN ({placeholders})"
-        );
+        let select = |table| format!("SELECT exchange FROM {table} WHERE exchange IN ({placeholders})");
+        let query =
+            self.database.tables_of_mails().await?.iter().map(select).collect::<Vec<_>>().join(" UNION ");
         let query = names.iter().fold(sqlx::query(&query), |query, name| query.bind(exchange_of(name)));
         self.database.fetch_all(query).await?.iter().map(|row| row.try_get("exchange")).collect()
     }

@@ -159,7 +159,8 @@ impl Database {
         let query = "SELECT owner FROM api_keys UNION SELECT owner FROM api_webhooks \
                      UNION SELECT address FROM customers UNION SELECT domain FROM usage_counts \
                      UNION SELECT domain FROM portal_sessions UNION SELECT address FROM portal_accounts \
-                     UNION SELECT address FROM portal_drafts UNION SELECT domain FROM mailings";
+                     UNION SELECT address FROM portal_drafts UNION SELECT domain FROM mailings \
+                     UNION SELECT domain FROM received_mails";
         let rows = self.fetch_with_scan_timeout(sqlx::query(query)).await?;
         let domain_of = |owner: &str| owner.rsplit('@').next().unwrap_or(owner).to_owned();
         rows.iter().map(|row| row.try_get(0).map(domain_of)).collect()

@@ -45,7 +45,10 @@ impl Store {
     }
 
     async fn delivery_where(&self, query: &'static str, value: &str) -> sqlx::Result<Option<MailForPickup>> {
-        let Some(mut delivery) = self.fetch_deliveries(sqlx::query(query).bind(value)).await?.pop() else {
+        let delivery = self.fetch_deliveries(sqlx::query(query).bind(value)).await?.pop();
+        let Some(mut delivery) =
+            delivery.filter(|delivery| delivery.recipient.as_str() != super::erasures::NOBODY)
+        else {
             return Ok(None);
         };
         if let Some(token) = delivery.token.as_mut().filter(|token| encryption_at_rest::is_encrypted(token)) {
@@ -94,6 +97,7 @@ impl Store {
                 if let Some(row) = query.fetch_optional(&mut *connection).await? {
                     tasks::schedule_poll(connection, row.try_get("exchange")?, now.plus(CERTIFICATE_DELAY))
                         .await?;
+                    tasks::wake_register(connection, row.try_get("exchange")?).await?;
                     tasks::remove(connection, &Task::NotifyUnfinished { exchange: row.try_get("exchange")? })
                         .await?;
                 }

@@ -7,10 +7,11 @@ use sqlx::Row as _;
 use super::closed_accounts::{Tenure, in_domain_sql};
 use super::columns::MAIL_COLUMNS;
 use super::disabled_links::is_answerable_sql;
+use super::received::is_received_by_sql;
 use super::retention::BATCH_SIZE;
 use super::{Result, Store, read_count, usage};
 use crate::model::mail_state::{IS_UNDECIDABLE, LACKS_VERDICT};
-use crate::model::{AddressOrDomain, address_hash, domain};
+use crate::model::{AddressOrDomain, address_hash, domain, reference};
 
 /// What the gateway keeps about one address, in any letter case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -23,7 +24,7 @@ pub struct PersonalData {
     pub open_mails: u64,
     /// Those of them that their cluster can no longer decide.
     pub undecidable_mails: u64,
-    /// Links to mails that the customer received.
+    /// Mails that the customer received: their links, and their entries in the register.
     pub received_mails: u64,
     /// Those of them that can still be answered.
     pub open_received_mails: u64,
@@ -143,7 +144,14 @@ impl Store {
             open_mails: count(&open_mails, address_or_domain).await?,
             undecidable_mails: count(&format!("{open_mails} AND {IS_UNDECIDABLE}"), address_or_domain)
                 .await?,
-            received_mails: count(&format!("deliveries WHERE {is_received}"), address_or_domain).await?,
+            received_mails: count(
+                &format!(
+                    "(SELECT exchange FROM deliveries WHERE {is_received} UNION \
+                     SELECT exchange FROM received_mails WHERE {is_received}) AS received"
+                ),
+                address_or_domain,
+            )
+            .await?,
             open_received_mails: count(
                 &format!("deliveries WHERE {is_received} AND {}", is_answerable_sql()),
                 address_or_domain,
@@ -173,6 +181,41 @@ impl Store {
         Ok(data)
     }
 
+    /// Fails if erasing these users would delete anything of a mail that has a hold.
+    ///
+    /// # Errors
+    ///
+    /// Also when the database can't be read.
+    pub async fn expect_no_hold(
+        &self,
+        users: &AddressOrDomain,
+        ownership_period: Tenure,
+    ) -> anyhow::Result<()> {
+        let scope = ErasureScope::new(users, ownership_period);
+        let (is_sent, is_received) = (scope.sent_mails_sql(), scope.received_mails_sql());
+        let matches = |table: &str, condition: &str| {
+            format!("EXISTS (SELECT 1 FROM {table} WHERE {table}.exchange = holds.exchange AND {condition})")
+        };
+        let query = format!(
+            "SELECT exchange FROM holds WHERE {} OR {} OR {} ORDER BY exchange",
+            matches("mails", &is_sent),
+            matches("deliveries", &is_received),
+            matches("received_mails", &is_received)
+        );
+        let rows = self.database.fetch_all(sqlx::query(&query).bind(&scope.address_or_domain)).await?;
+        let numbers: Vec<_> = rows
+            .iter()
+            .map(|row| row.try_get("exchange").map(reference::mail_number))
+            .collect::<Result<_>>()?;
+        anyhow::ensure!(
+            numbers.is_empty(),
+            "cannot erase {users}: these mails are on hold: {}. Once they may be erased, run `fairpost-gateway mail \
+             hold --lift NUMBER` for each",
+            numbers.join(", ")
+        );
+        Ok(())
+    }
+
     /// [`Store::erase_in`] for an address under its domain's current owner.
     ///
     /// # Errors
@@ -183,14 +226,16 @@ impl Store {
         Box::pin(self.erase_in(&AddressOrDomain::Address(address.clone()), ownership_period)).await
     }
 
-    /// Erases all data about these users under one owner, except mails that other customers sent to them. Those that
-    /// are open state that their links were disabled. It can be repeated after a failure.
+    /// Erases all data about these users under one owner, except the other party's evidence. Open mails to them state
+    /// that their links were disabled. It can be repeated after a failure.
     ///
     /// # Errors
     ///
-    /// When database or files can't be written, the schema is newer, or a whole domain's account is still open.
+    /// When database or files can't be written, the schema is newer, a mail has a hold, or a whole domain's account
+    /// is still open.
     pub async fn erase_in(&self, users: &AddressOrDomain, ownership_period: Tenure) -> anyhow::Result<()> {
         self.database.expect_known_schema().await?;
+        self.expect_no_hold(users, ownership_period).await?;
         let scope = ErasureScope::new(users, ownership_period);
         let address_or_domain = &scope.address_or_domain;
         if ownership_period.closed.is_none() {
@@ -229,6 +274,8 @@ impl Store {
             for mail in &mails {
                 self.remove_mail(mail).await?;
             }
+            // A hold that was placed meanwhile has kept its mail, which the next batch would have again.
+            self.expect_no_hold(users, ownership_period).await?;
             if mails.is_empty() {
                 break;
             }
@@ -251,6 +298,17 @@ impl Store {
                 self.disable_link(&mail).await?;
             }
             self.remove_delivery_of(exchange).await?;
+        }
+        let select_entries = format!(
+            "SELECT exchange FROM received_mails WHERE {}",
+            is_received_by_sql(users, ownership_period)
+        );
+        for row in self
+            .database
+            .fetch_with_scan_timeout(sqlx::query(&select_entries).bind(address_or_domain))
+            .await?
+        {
+            self.remove_received(row.try_get("exchange")?).await?;
         }
         self.execute_all(
             &usage::anonymize(&scope.matches_users_sql("sender"), ownership_period),

@@ -10,7 +10,7 @@ use super::task_order::CLEAR_QUEUE_POSITION_SQL;
 use super::{Database, Result, mailings, millis, outages, time};
 use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::retention::days;
-use crate::model::task::family::{DELIVER, FOLLOW, REINVITE, RESEND, RETRY, UNFINISHED};
+use crate::model::task::family::{DELIVER, FOLLOW, RECEIVE, REINVITE, RESEND, RETRY, UNFINISHED};
 use crate::model::{Attempt, MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord};
 
 /// Administrators enter times in whole seconds.
@@ -139,6 +139,7 @@ async fn mark_pending_work_uncertain(connection: &mut AnyConnection) -> Result<(
              WHERE {LACKS_VERDICT} ON CONFLICT (name) DO UPDATE SET due = excluded.due, {CLEAR_QUEUE_POSITION_SQL}",
             FOLLOW.name_sql(&["id"])
         ),
+        format!("UPDATE tasks SET due = {now}, {CLEAR_QUEUE_POSITION_SQL} WHERE {}", RECEIVE.contains_sql()),
     ];
     for statement in statements {
         sqlx::query(&statement).execute(&mut *connection).await?;

@@ -1,9 +1,14 @@
 //! Removes mails some time after their deadline, or archives them, which keeps only their evidence. An open mail is
-//! kept regardless of its age, but an undecidable one is not.
+//! kept regardless of its age, but an undecidable one is not. What the recipient's register still needs stays: see
+//! `received_retention.rs`.
+
+use std::sync::LazyLock;
 
 use fairpost::{Span, Timestamp};
 
 use super::columns::MAIL_COLUMNS;
+use super::erasures::NOBODY;
+use super::holds::is_not_held_sql;
 use super::{Store, millis};
 use crate::model::mail_state::HAS_VERDICT;
 use crate::model::retention::NOTICE_PERIOD;
@@ -20,8 +25,9 @@ const NOTIFICATION_GRACE: Span = Span::from_seconds(365 * 86_400);
 /// `held_until` is 0 unless the domain's own retention period still runs.
 fn is_past_retention_sql() -> String {
     let undecidable = super::undecidable::UNDECIDABLE_REPORT.id(None);
+    let is_not_held = is_not_held_sql("mails");
     format!(
-        "held_until = 0 AND expires < $1 AND COALESCE(undecidable < $5, {HAS_VERDICT}) \
+        "held_until = 0 AND expires < $1 AND {is_not_held} AND COALESCE(undecidable < $5, {HAS_VERDICT}) \
          AND (expires < $2 OR NOT EXISTS (SELECT 1 FROM tasks WHERE name IN ({}, {}, {})))",
         NOTIFY.name_sql(&["mails.id", "mails.stage"]),
         NOTIFY.name_sql(&["mails.id", &format!("'{CERTIFICATE}'")]),
@@ -54,7 +60,7 @@ impl Store {
             let mails = self.old_mails("", cutoff, now, 0).await?;
             if mails.is_empty() {
                 self.remove_old_journal_entries(cutoff).await?;
-                return Ok(removed + self.remove_old_inbound(cutoff).await?);
+                return Ok(removed + self.remove_old_received(cutoff, now).await?);
             }
             self.database.expect_known_schema().await?;
             for mail in &mails {
@@ -62,20 +68,6 @@ impl Store {
             }
             removed += mails.len();
         }
-    }
-
-    /// Like `remove_old`, but only for mails from other providers, which have no row in `mails`.
-    pub(crate) async fn remove_old_inbound(&self, cutoff: Timestamp) -> anyhow::Result<usize> {
-        let mut removed = 0;
-        while let Some(exchanges) =
-            self.next_orphaned_exchanges("deliveries", "expires", millis(cutoff)).await?
-        {
-            for exchange in &exchanges {
-                self.remove_delivery_of(exchange).await?;
-            }
-            removed += exchanges.len();
-        }
-        Ok(removed)
     }
 
     /// Extends the period of existing openings to `days`, or without one to that of the other content. This is stored
@@ -105,8 +97,9 @@ impl Store {
         let query = format!(
             "SELECT {MAIL_COLUMNS} FROM mails WHERE opening_expires = 1 AND archived = 0 \
              AND {bound} < $1 - $3 * 86400000 AND (opening_days = 0 OR decided + opening_days * 86400000 < $1) \
-             AND stage <> 'sealed' AND NOT ({has_bounced}) \
+             AND stage <> 'sealed' AND NOT ({has_bounced}) AND {} \
              AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN ({}, {}, {})) ORDER BY {indexed_time} LIMIT $2",
+            is_not_held_sql("mails"),
             NOTIFY.name_sql(&["mails.id", "'sent'"]),
             NOTIFY.name_sql(&["mails.id", "mails.stage"]),
             NOTIFY.name_sql(&["mails.id", &format!("'{CERTIFICATE}'")])
@@ -147,28 +140,46 @@ impl Store {
     }
 
     /// Removes everything of a mail except its evidence: addresses, times, proofs, timeline, hashes, and the
-    /// delivery certificate without content.
+    /// delivery certificate without content. A hold stops it.
     pub(crate) async fn archive(&self, mail: &Mail, keeps_reference: bool) -> anyhow::Result<()> {
-        for file in mail.content_files() {
-            self.files.remove(&file).await?;
+        if self.held_since(&mail.exchange).await?.is_some() {
+            return Ok(());
         }
-        self.execute_in_transaction(content_deletions(mail)).await?;
+        self.execute_in_transaction(self.remove_content_files(mail).await?).await?;
         Ok(self.mark_archived(mail, keeps_reference).await?)
     }
 
-    /// Deletes the files before the rows, so that a crash leaves no orphaned file.
+    /// Deletes the files before the rows, so that a crash leaves no orphaned file. A hold stops it.
     pub(super) async fn remove_mail(&self, mail: &Mail) -> anyhow::Result<()> {
-        for file in mail.files() {
-            self.files.remove(&file).await?;
+        if self.held_since(&mail.exchange).await?.is_some() {
+            return Ok(());
         }
-        let mut deletions = content_deletions(mail);
+        let mut deletions = self.remove_content_files(mail).await?;
         deletions.push(("DELETE FROM mails WHERE id = $1", mail.id.clone()));
         deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
         deletions.push((super::references::DELETE_TERMS_SQL, mail.id.clone()));
-        deletions.push(("DELETE FROM postings WHERE exchange = $1", mail.exchange.clone()));
-        deletions.push((DELETE_HEADER, mail.exchange.clone()));
-        deletions.push((DELETE_TIMELINE, mail.exchange.clone()));
+        // A mail without a verdict has no evidence that its recipient could keep.
+        if !mail.stage.is_end() || self.received(&mail.exchange).await?.is_none() {
+            self.files.remove(&mail.proof_file()).await?;
+            self.files.remove(&mail.evidence_file()).await?;
+            deletions.extend(evidence_deletions(&mail.exchange));
+            deletions.extend(super::received_retention::entry_deletions(&mail.exchange));
+        }
         self.execute_in_transaction(deletions).await
+    }
+
+    /// Deletes the files with a mail's content, and returns the deletions of the rows that go with them.
+    async fn remove_content_files(&self, mail: &Mail) -> anyhow::Result<Vec<(&'static str, String)>> {
+        let (mut deletions, mut files) = (content_deletions(mail), mail.content_files().to_vec());
+        if self.recipient_keeps_letter(mail).await? {
+            files.retain(|file| ![mail.sealed_file(), mail.certificate_file()].contains(file));
+        } else {
+            deletions.extend(delivery_deletions(&mail.exchange));
+        }
+        for file in files {
+            self.files.remove(&file).await?;
+        }
+        Ok(deletions)
     }
 
     pub(super) async fn remove_delivery_of(&self, exchange: &str) -> anyhow::Result<()> {
@@ -208,12 +219,13 @@ impl Store {
     }
 }
 
+static DELETE_DELIVERY: LazyLock<String> =
+    LazyLock::new(|| format!("DELETE FROM deliveries WHERE exchange = $1 AND recipient <> '{NOBODY}'"));
 const DELETE_HEADER: &str = "DELETE FROM sealed_headers WHERE exchange = $1";
 const DELETE_TIMELINE: &str = "DELETE FROM timeline WHERE exchange = $1";
 
 fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
-    let mut deletions = delivery_deletions(&mail.exchange);
-    deletions.push((super::mail_sizes::DELETE_SIZE_SQL, mail.exchange.clone()));
+    let mut deletions = vec![(super::mail_sizes::DELETE_SIZE_SQL, mail.exchange.clone())];
     // The report that a mail is undecidable stays: it has no content, and the next poll would send it again.
     deletions.push(("DELETE FROM reports WHERE mail = $1 AND kind <> 'undecidable'", mail.id.clone()));
     deletions.push(("DELETE FROM return_paths WHERE mail = $1", mail.id.clone()));
@@ -230,12 +242,23 @@ fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
     deletions
 }
 
+/// The rows that go with a mail's last evidence. The one in `deliveries` may be the tombstone of an erasure.
+pub(super) fn evidence_deletions(exchange: &str) -> Vec<(&'static str, String)> {
+    let statements = [
+        "DELETE FROM postings WHERE exchange = $1",
+        "DELETE FROM deliveries WHERE exchange = $1",
+        DELETE_HEADER,
+        DELETE_TIMELINE,
+    ];
+    statements.map(|statement| (statement, exchange.to_owned())).into()
+}
+
 pub(super) fn delivery_deletions(exchange: &str) -> Vec<(&'static str, String)> {
     let statements = [
         "DELETE FROM pickup_codes WHERE link IN (SELECT link FROM deliveries WHERE exchange = $1)",
         "DELETE FROM pickup_codes WHERE link IN (SELECT link || ':factor' FROM deliveries WHERE exchange = $1)",
         "DELETE FROM pickup_logins WHERE link IN (SELECT link FROM deliveries WHERE exchange = $1)",
-        "DELETE FROM deliveries WHERE exchange = $1",
+        &DELETE_DELIVERY,
     ];
     statements.map(|statement| (statement, exchange.to_owned())).into()
 }

@@ -57,10 +57,19 @@ impl Database {
              AND expires < $1 - $2 * 86400000 AND NOT ({})",
             Mail::is_open_sql()
         );
-        read_count(
-            &self
-                .fetch_with_scan_timeout(sqlx::query(&query).bind(millis(at)).bind(i64::from(value)))
-                .await?,
-        )
+        let count = async |query: &str| {
+            let query = sqlx::query(query).bind(millis(at)).bind(i64::from(value));
+            read_count(&self.fetch_with_scan_timeout(query).await?)
+        };
+        if setting == Setting::KeepReferences {
+            return count(&query).await;
+        }
+        // A mail between two customers counts once.
+        let received_query = format!(
+            "SELECT COUNT(*) AS number FROM received_mails WHERE {condition} AND kept_until < $1 \
+             AND expires < $1 - $2 * 86400000 AND NOT EXISTS (SELECT 1 FROM mails \
+             WHERE mails.exchange = received_mails.exchange AND {condition} AND held_until < $1)"
+        );
+        Ok(count(&query).await? + count(&received_query).await?)
     }
 }

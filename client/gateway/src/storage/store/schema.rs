@@ -12,7 +12,7 @@ use sqlx::{AnyConnection, Executor as _, Row as _};
 use super::Database;
 
 /// In the SQL that SQLite and PostgreSQL share; `{bytes}` stands for the binary type.
-const MIGRATIONS: [&str; 21] = [
+const MIGRATIONS: [&str; 22] = [
     include_str!("migrations/1_initial.sql"),
     include_str!("migrations/2_encryption.sql"),
     include_str!("migrations/3_reports.sql"),
@@ -34,11 +34,12 @@ const MIGRATIONS: [&str; 21] = [
     include_str!("migrations/19_journal.sql"),
     include_str!("migrations/20_brake.sql"),
     include_str!("migrations/21_domains.sql"),
+    include_str!("migrations/22_received.sql"),
 ];
 /// The schema version that this program uses.
 pub const CURRENT: usize = MIGRATIONS.len();
 /// The current schema, and that of the oldest program that may use it.
-const COMPATIBILITY: (usize, usize) = (21, 17);
+const COMPATIBILITY: (usize, usize) = (22, 17);
 const _: () = assert!(COMPATIBILITY.0 == CURRENT, "say which programs may use the new schema");
 /// How often a migration asks for its locks while gateways run.
 const MAX_LOCK_ATTEMPTS: u32 = 60;

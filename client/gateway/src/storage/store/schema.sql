@@ -69,7 +69,8 @@ CREATE INDEX mails_with_opening ON mails ((CASE WHEN opening_from_outcome = 1 TH
     WHERE opening_expires = 1 AND archived = 0;
 
 -- A sealed mail as its recipient sees it: a link, and what is needed to open it. A mail from another provider to a
--- customer has no row in `mails`, and a CMP2 mail to somebody who is no customer has none here.
+-- customer has no row in `mails`, and a CMP2 mail to somebody who is no customer has none here. An erased mail has
+-- a tombstone: see erasures.rs.
 CREATE TABLE deliveries (
     link TEXT PRIMARY KEY, -- The secret part of the pickup page's URL.
     exchange TEXT NOT NULL UNIQUE,
@@ -85,12 +86,42 @@ CREATE TABLE deliveries (
     token BLOB, -- The cluster's signature on the verdict, encrypted.
     encrypted BIGINT NOT NULL DEFAULT 0, -- 0 in rows of 0.1.0-2 that are not encrypted yet.
     shown BIGINT, -- When the accepted mail was first shown.
-    has_mail BIGINT NOT NULL DEFAULT 0 -- 1 once the cleanup has found its row in `mails`, with which it is removed.
+    has_mail BIGINT NOT NULL DEFAULT 0 -- 1 once it has a row in `mails` or `received_mails`, with which it is removed.
 );
 CREATE INDEX deliveries_by_expiry ON deliveries (expires);
 CREATE INDEX deliveries_unencrypted ON deliveries (link) WHERE encrypted = 0;
 CREATE INDEX deliveries_by_recipient ON deliveries (lower(recipient));
 CREATE INDEX deliveries_unchecked ON deliveries (expires) WHERE has_mail = 0;
+
+-- A customer's register of the mails to him. It shares the timeline and the files with `mails`.
+CREATE TABLE received_mails (
+    exchange TEXT PRIMARY KEY,
+    cluster TEXT NOT NULL,
+    sender TEXT NOT NULL,
+    recipient TEXT NOT NULL,
+    domain TEXT NOT NULL, -- The recipient's.
+    language TEXT NOT NULL,
+    protocol BIGINT NOT NULL,
+    created BIGINT NOT NULL,
+    expires BIGINT NOT NULL,
+    is_guarded BIGINT NOT NULL, -- 1 if it needs a second factor, a confirmation, or a key that the gateway lacks.
+    stage TEXT NOT NULL, -- `ReceivedStage::name`.
+    decided BIGINT,
+    kept_until BIGINT NOT NULL, -- The end of the domain's own retention period; 0 if it has none.
+    archived BIGINT NOT NULL, -- 1 once the recipient no longer keeps the content.
+    feed_number BIGINT NOT NULL -- 0 from each change until a program polls: see event_feed.rs.
+);
+CREATE INDEX received_by_domain_feed ON received_mails (domain, feed_number, created);
+CREATE INDEX received_by_recipient_feed ON received_mails (lower(recipient), feed_number);
+CREATE INDEX received_by_domain ON received_mails (domain, created, exchange);
+CREATE INDEX received_by_expiry ON received_mails (expires);
+CREATE INDEX received_with_content ON received_mails (expires) WHERE archived = 0;
+
+-- A mail of which nothing may be deleted until the provider lifts the hold.
+CREATE TABLE holds (
+    exchange TEXT PRIMARY KEY,
+    placed BIGINT NOT NULL
+);
 
 -- A mail's proof of posting, encrypted.
 CREATE TABLE postings (
@@ -141,7 +172,7 @@ CREATE TABLE mail_sizes (
     domain TEXT NOT NULL,
     bytes BIGINT NOT NULL,
     created BIGINT NOT NULL,
-    has_mail BIGINT NOT NULL DEFAULT 0 -- As in `deliveries`.
+    has_mail BIGINT NOT NULL DEFAULT 0 -- 1 once the cleanup has found its row in `mails`.
 );
 CREATE INDEX mail_sizes_by_domain ON mail_sizes (domain, bytes);
 CREATE INDEX mail_sizes_unchecked ON mail_sizes (created) WHERE has_mail = 0;
@@ -294,7 +325,7 @@ CREATE TABLE directories (
 
 CREATE TABLE api_keys (
     id TEXT PRIMARY KEY,
-    hash TEXT NOT NULL UNIQUE, -- Of its secret.
+    hash TEXT NOT NULL UNIQUE, -- Of its secret. That of a key for receiving has a prefix: see api_keys.rs.
     owner TEXT NOT NULL, -- An address or a domain.
     name TEXT NOT NULL,
     created BIGINT NOT NULL,

@@ -9,7 +9,7 @@ use sqlx::{AnyConnection, Executor as _, Row as _};
 
 use super::database::sqlite_address;
 use super::{Database, Result, journal, mails, schema};
-use crate::model::sealed_file;
+use crate::model::{certificate_file, evidence_file, opening_file, proof_file, sealed_file};
 
 /// How many mails' files are listed per page.
 const PAGE_SIZE: i64 = 1000;
@@ -76,13 +76,13 @@ impl Database {
 
     /// The files of the next page of exchanges after `after`, ordered by exchange; empty at the end.
     pub(crate) async fn files_after(&self, after: &str) -> Result<Vec<FileReference>> {
-        let [sent, received] = ["mails", "deliveries"].map(|table| {
+        let pages = self.tables_of_mails().await?.iter().map(|table| {
             format!(
                 "SELECT exchange FROM (SELECT exchange FROM {table} WHERE exchange > $1 ORDER BY exchange LIMIT $2) \
                  AS page"
             )
         });
-        let query = &format!("{sent} UNION {received} ORDER BY exchange LIMIT $2");
+        let query = &format!("{} ORDER BY exchange LIMIT $2", pages.collect::<Vec<_>>().join(" UNION "));
         let mut files = Vec::new();
         for row in self.fetch_all(sqlx::query(query).bind(after).bind(PAGE_SIZE)).await? {
             let exchange: String = row.try_get("exchange")?;
@@ -91,18 +91,18 @@ impl Database {
             };
             let mail =
                 self.fetch_optional(sqlx::query("SELECT * FROM mails WHERE exchange = $1").bind(&exchange));
-            let Some(mail) = mail.await?.as_ref().map(mails::read_without_subject).transpose()? else {
+            let mail = mail.await?.as_ref().map(mails::read_without_subject).transpose()?;
+            let sender_keeps_content = mail.as_ref().is_some_and(|mail| !mail.is_archived);
+            if sender_keeps_content || self.has_link(&exchange).await? {
                 add(sealed_file(&exchange), true);
-                continue;
-            };
-            if !mail.is_archived {
-                add(mail.sealed_file(), true);
-                add(mail.opening_file(), false);
             }
-            if mail.stage.is_end() {
-                add(mail.proof_file(), true);
-                add(mail.certificate_file(), false);
-                add(mail.evidence_file(), false);
+            if sender_keeps_content {
+                add(opening_file(&exchange), false);
+            }
+            if mail.as_ref().is_none_or(|mail| mail.stage.is_end()) {
+                add(proof_file(&exchange), mail.is_some() || self.has_received_proof(&exchange).await?);
+                add(certificate_file(&exchange), false);
+                add(evidence_file(&exchange), false);
             }
         }
         Ok(files)
@@ -111,12 +111,29 @@ impl Database {
     /// Whether a file that a snapshot requires is required here too: its mail may have been archived or removed since.
     pub(crate) async fn still_needs(&self, file: &FileReference) -> Result<bool> {
         let mail = sqlx::query("SELECT * FROM mails WHERE exchange = $1").bind(&file.exchange);
-        if let Some(row) = self.fetch_optional(mail).await? {
-            let mail = mails::read_without_subject(&row)?;
-            return Ok(!mail.is_archived || file.name == mail.proof_file());
+        let mail = self.fetch_optional(mail).await?.as_ref().map(mails::read_without_subject).transpose()?;
+        if file.name == proof_file(&file.exchange) {
+            return Ok(mail.is_some() || self.has_received_proof(&file.exchange).await?);
         }
-        let delivery = sqlx::query("SELECT 1 FROM deliveries WHERE exchange = $1").bind(&file.exchange);
-        Ok(self.fetch_optional(delivery).await?.is_some())
+        Ok(mail.is_some_and(|mail| !mail.is_archived) || self.has_link(&file.exchange).await?)
+    }
+
+    /// The tables whose rows have files, named after their `exchange`.
+    pub(super) async fn tables_of_mails(&self) -> Result<&'static [&'static str]> {
+        Ok(match self.has_registers().await? {
+            true => &["mails", "deliveries", "received_mails"],
+            false => &["mails", "deliveries"],
+        })
+    }
+
+    async fn has_link(&self, exchange: &str) -> Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM deliveries WHERE exchange = $1 AND recipient <> $2");
+        Ok(self.fetch_optional(query.bind(exchange).bind(super::erasures::NOBODY)).await?.is_some())
+    }
+
+    async fn has_received_proof(&self, exchange: &str) -> Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM received_mails WHERE exchange = $1 AND decided IS NOT NULL");
+        Ok(self.has_registers().await? && self.fetch_optional(query.bind(exchange)).await?.is_some())
     }
 
     /// Checkpoints and closes a snapshot, so that its main file is complete without the write-ahead log.

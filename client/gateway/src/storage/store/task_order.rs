@@ -158,7 +158,8 @@ impl Dialect {
         format!(
             "WITH arrived AS MATERIALIZED (\
                  SELECT name, due, {lane_prefix} || COALESCE((SELECT domain FROM mails WHERE id = {id}), \
-                     (SELECT domain FROM mailings WHERE id = {id}), '') AS lane \
+                     (SELECT domain FROM mailings WHERE id = {id}), \
+                     (SELECT domain FROM received_mails WHERE exchange = {id}), '') AS lane \
                  FROM tasks WHERE class IS NULL AND due <= $1 AND {lane_prefix} IS NOT NULL \
                  ORDER BY due LIMIT {BATCH_SIZE} {skip_locked}), \
              lanes AS MATERIALIZED (\

@@ -174,6 +174,7 @@ async fn complete(
             Ok(())
         };
     };
+    wake_register(connection, &updated_mail.exchange).await?;
     let (now, mail_id) = (fairpost::now(), || task.mail().to_owned());
     let awaits_posting = *stage == Stage::Sent
         && updated_mail.posted.is_none()
@@ -272,6 +273,13 @@ pub(super) async fn schedule_poll(
         on_conflict_prioritize()
     );
     sqlx::query(&query).bind(exchange).bind(millis(due_at)).execute(connection).await.map(|_| ())
+}
+
+/// Makes the task due that follows this mail for its recipient's register, if there is one.
+pub(super) async fn wake_register(connection: &mut AnyConnection, exchange: &str) -> sqlx::Result<()> {
+    let update = format!("UPDATE tasks SET due = $2, tries = 0, {CLEAR_QUEUE_POSITION_SQL} WHERE name = $1");
+    let update = sqlx::query(&update).bind(Task::Receive { exchange: exchange.to_owned() }.name());
+    update.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 
 pub(super) async fn remove(connection: &mut AnyConnection, task: &Task) -> sqlx::Result<()> {

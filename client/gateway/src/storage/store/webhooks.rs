@@ -5,7 +5,7 @@ use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
 use super::{Database, Store, millis, read_count, time};
-use crate::model::{AddressOrDomain, domain};
+use crate::model::{AddressOrDomain, KeyPurpose, domain};
 
 /// The `due` of a delivery that gets no further attempt.
 const NEVER: i64 = i64::MAX;
@@ -14,7 +14,7 @@ const NEVER: i64 = i64::MAX;
 pub(crate) struct Endpoint {
     pub(crate) id: String,
     pub(crate) url: String,
-    /// The event types that it subscribes to; empty for all.
+    /// The event types that it subscribes to; empty for all about sent mails.
     pub(crate) events: Vec<String>,
     /// Its secret, encrypted.
     pub(crate) secret: Vec<u8>,
@@ -42,6 +42,10 @@ pub(crate) struct PendingDelivery {
 }
 
 impl Endpoint {
+    pub(crate) fn purpose(&self) -> KeyPurpose {
+        KeyPurpose::of_events(&self.events)
+    }
+
     fn from_row(row: &AnyRow) -> sqlx::Result<Self> {
         let optional = |column| row.try_get(column).map(|millis: i64| (millis > 0).then(|| time(millis)));
         let events: String = row.try_get("events")?;
@@ -145,29 +149,33 @@ impl WebhookStore {
     }
 
     /// All deliveries of this event. The first call creates them: one for each enabled endpoint that subscribes to it.
-    /// `sender` is the sender of the mail that the event is about.
+    /// `customer` is the sender of the mail that the event is about, or the recipient of a received one.
     pub(crate) async fn get_or_create_deliveries(
         &self,
         event: &str,
         event_kind: &str,
-        sender: &Address,
+        customer: &Address,
         now: Timestamp,
     ) -> sqlx::Result<Vec<PendingDelivery>> {
         let existing = self.stored_deliveries(event).await?;
         if !existing.is_empty() {
             return Ok(existing);
         }
-        // An owner without an API key no longer uses the API, and gets no events.
-        let query = select!(
-            api_webhooks,
-            "WHERE lower(owner) IN ($1, $2) AND disabled = 0 \
-                     AND EXISTS (SELECT 1 FROM api_keys WHERE api_keys.owner = api_webhooks.owner)"
+        // An owner without an API key for this purpose no longer uses the API for it, and gets no events.
+        let purpose = KeyPurpose::of_events(&[event_kind.to_owned()]);
+        let query = format!(
+            "SELECT {} FROM api_webhooks WHERE lower(owner) IN ($1, $2) AND disabled = 0 \
+             AND EXISTS (SELECT 1 FROM api_keys WHERE api_keys.owner = api_webhooks.owner AND {})",
+            columns!(api_webhooks),
+            super::api_keys::has_purpose_sql(purpose)
         );
-        let query = sqlx::query(query).bind(sender.as_str().to_ascii_lowercase()).bind(domain(sender));
+        let query = sqlx::query(&query).bind(customer.as_str().to_ascii_lowercase()).bind(domain(customer));
         let rows = self.database.fetch_all(query).await?;
         let endpoints = rows.iter().map(Endpoint::from_row).collect::<sqlx::Result<Vec<_>>>()?;
         let is_subscribed = |endpoint: &Endpoint| {
-            endpoint.events.is_empty() || endpoint.events.iter().any(|event_type| event_type == event_kind)
+            endpoint.purpose() == purpose
+                && (endpoint.events.is_empty()
+                    || endpoint.events.iter().any(|event_type| event_type == event_kind))
         };
         let subscribers: Vec<Endpoint> = endpoints.into_iter().filter(is_subscribed).collect();
         if subscribers.is_empty() {

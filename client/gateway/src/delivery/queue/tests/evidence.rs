@@ -268,7 +268,7 @@ async fn evidence_outlasts_content_and_is_exported() {
     queue.run_due().await;
     queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
     let (gateway, out) = (&queue.gateway, tempfile::tempdir().unwrap());
-    let export = async |gateway: &Gateway, name: &str| {
+    let export = async |gateway: &std::sync::Arc<Gateway>, name: &str| {
         let (owner, directory) = (AddressOrDomain::Domain("example.org".to_owned()), out.path().join(name));
         let filter = MailFilter {
             recipient: Some(mail.recipient.clone()),

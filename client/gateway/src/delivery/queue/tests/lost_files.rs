@@ -149,6 +149,6 @@ async fn an_inbound_notice_needs_no_file() {
     queue.accept(&mail).await;
     run_without_files(&queue).await;
     assert!(queue.mails_for("ben@")[0].subject.starts_with("You have accepted"));
-    cleanup::remove_old(&queue.gateway, days_later(400)).await.unwrap();
+    cleanup::remove_old(&queue.gateway, days_later(4000)).await.unwrap();
     assert_eq!(queue.gateway.store.sealed_header(&mail.exchange).await.unwrap(), None);
 }

@@ -138,7 +138,7 @@ fn all_that_is_described_is_explained() {
         }
     }
     let stages = document["components"]["schemas"]["Mail"]["properties"]["stage"]["enum"].as_array().unwrap();
-    assert_eq!((stages.len(), document["webhooks"].as_object().unwrap().len()), (7, 7));
+    assert_eq!((stages.len(), document["webhooks"].as_object().unwrap().len()), (7, 9));
 }
 
 #[test]

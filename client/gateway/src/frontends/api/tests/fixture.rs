@@ -72,7 +72,10 @@ impl ApiGateway {
     }
 
     async fn of_provider(provider: Arc<Provider>, settings: String) -> Self {
-        let gateway = provider.gateway_with(&settings).await;
+        Self::of_gateway(provider.gateway_with(&settings).await, provider, settings)
+    }
+
+    pub(super) fn of_gateway(gateway: Arc<Gateway>, provider: Arc<Provider>, settings: String) -> Self {
         let router = api::router(Arc::clone(&gateway)).unwrap();
         Self { gateway, router, key: String::new(), provider, settings }
     }

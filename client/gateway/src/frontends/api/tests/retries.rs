@@ -16,6 +16,10 @@ pub(super) fn expect_right_advice(response: &ApiResponse) {
         | Code::NotFound
         | Code::MethodNotAllowed
         | Code::AlreadyDecided
+        | Code::NeedsRecipient
+        | Code::NotAnswerable
+        | Code::NotAccepted
+        | Code::SenderFraud
         | Code::TooManyWebhooks
         | Code::TooLarge
         | Code::QuotaExceeded

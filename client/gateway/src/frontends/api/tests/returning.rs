@@ -91,20 +91,37 @@ async fn a_returning_domain_waits_for_a_decision(database: &str) {
     );
     assert!(current.config.portal_access(&address(CLERK)).is_none());
     submit(&current, CLERK, "ben@example.net", &format!("From: {CLERK}\r\n\r\nText")).await.unwrap_err();
-    let refusal = keys::grant(database, &machine.open(true).await.config, CLERK, "Next owner").await;
+    let refusal = keys::grant(
+        database,
+        &machine.open(true).await.config,
+        CLERK,
+        "Next owner",
+        crate::model::KeyPurpose::Send,
+    )
+    .await;
     assert_eq!(refusal.unwrap_err().to_string(), advice);
     current.send_to_ben("Other customers keep working").await;
 
     database.admit_domain(DOMAIN).await.unwrap();
     assert!(machine.reload(&gateway, true).await);
     // Neither that decision nor a new key covers the next removal, here by a restart.
-    keys::grant(database, &gateway.current().config, DOMAIN, "Same owner").await.unwrap();
+    keys::grant(database, &gateway.current().config, DOMAIN, "Same owner", crate::model::KeyPurpose::Send)
+        .await
+        .unwrap();
     machine.start(false).await;
     let_days_pass(&gateway, 30).await;
     let gateway = machine.start(true).await;
     assert!(!serves(&gateway));
     gateway.store.close_account(DOMAIN).await.unwrap();
-    keys::grant(database, &machine.open(true).await.config, DOMAIN, "Before the reload").await.unwrap();
+    keys::grant(
+        database,
+        &machine.open(true).await.config,
+        DOMAIN,
+        "Before the reload",
+        crate::model::KeyPurpose::Send,
+    )
+    .await
+    .unwrap();
     assert!(machine.reload(&gateway, true).await);
     assert_eq!(gateway.current().inactive_customers_advice(), None);
 }

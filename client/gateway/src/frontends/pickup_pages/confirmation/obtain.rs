@@ -10,7 +10,7 @@ use maud::html;
 use tokio::task::spawn_blocking;
 
 use crate::common::metrics;
-use crate::frontends::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
+use crate::delivery::answer::cluster_and_smtp_calls::RecipientRequest;
 use crate::frontends::pickup_pages::forms::{self, DecisionForm};
 use crate::frontends::pickup_pages::parts;
 use crate::frontends::pickup_pages::request_context::MailPageContext;

@@ -18,11 +18,11 @@ use serde::Deserialize;
 
 use super::signer::{self, Signer};
 use crate::common::metrics;
+use crate::delivery::answer::cluster_and_smtp_calls::ReinjectionRoute;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
 use crate::frontends::pages::one_time_codes::{HOUR, IssueResult, OneTimeCodes};
 use crate::frontends::pickup_pages::Pickup;
-use crate::frontends::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
 use crate::model::{address_hash, random_id};
 use crate::services::clusters::Cluster;
 use crate::services::confirmers::ConfirmerRejection;

@@ -8,7 +8,7 @@ use fairpost::{Protocol, Span, Verdict};
 use fairpost_fixtures::mock_cluster::certified;
 
 use super::{BackendState, Browser, CUSTOMER, MAIL, PickupGateway, RECIPIENT};
-use crate::frontends::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
+use crate::delivery::answer::cluster_and_smtp_calls::RecipientRequest;
 use crate::model::{Mail, Stage, Task};
 use crate::testing::stored_mail;
 

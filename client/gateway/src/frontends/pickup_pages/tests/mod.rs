@@ -35,10 +35,10 @@ use futures::future::BoxFuture;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
 
-use super::cluster_and_smtp_calls::{
+use super::{Pickup, router};
+use crate::delivery::answer::cluster_and_smtp_calls::{
     ClusterAndSmtpClient, ClusterRequestError, RecipientRequest, ReinjectionRoute,
 };
-use super::{Pickup, router};
 use crate::delivery::gateway::Gateway;
 use crate::model::MailForPickup;
 use crate::services::smtp;

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use fairpost::Verdict;
 
 use super::{CUSTOMER, MAIL, PickupGateway, RECIPIENT, address};
-use crate::frontends::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
+use crate::delivery::answer::cluster_and_smtp_calls::ReinjectionRoute;
 use crate::model::{Mail, MailForPickup, Stage, Task, TaskOutcome};
 use crate::services::smtp::ReturnPath;
 use crate::testing::send;

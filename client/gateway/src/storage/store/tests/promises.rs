@@ -263,7 +263,9 @@ async fn old_mails_are_removed_with_files(gateways: &Gateways) {
         cases.push((mail, link, stored, end.is_none()));
     }
     let incoming = mail("incoming");
-    gateways.one.add_delivery(&delivery(&incoming, "link of another provider")).await.unwrap();
+    let incoming = delivery(&incoming, "link of another provider");
+    gateways.one.add_delivery(&incoming).await.unwrap();
+    gateways.one.add_received(&crate::model::ReceivedMail::of_pickup(&incoming, false), None).await.unwrap();
 
     let deadline = cases[0].0.expires;
     assert_eq!(gateways.two.remove_old(deadline).await.unwrap(), 0);

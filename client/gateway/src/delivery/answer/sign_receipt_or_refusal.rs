@@ -12,7 +12,7 @@
 //! - The identity is stored before it signs anything, and all gateways use the one that was stored first. So accepting
 //!   twice, or again after a crash, signs the same receipt.
 //! - Nothing is signed before the cluster has answered a withdrawal that the sender or the support desk has asked for.
-//! - The verdict is stored as soon as it is known, even if the browser has disconnected.
+//! - The verdict is stored as soon as it is known, even if the caller has disconnected.
 //! - With its token, a mail opens without the cluster and without a CA.
 
 use std::io::{BufWriter, Seek as _};
@@ -27,7 +27,7 @@ use fairpost_proto::mail_sealing;
 use fairpost_proto::threshold_signing::Token;
 use tokio::task::spawn_blocking;
 
-use super::Pickup;
+use super::RecipientAgent;
 use super::cluster_and_smtp_calls::{ClusterRequestError, RecipientRequest};
 use crate::common::metrics::{self, RecipientPageEvent};
 use crate::delivery::queue::withdraw::{self, Withdrawal};
@@ -44,16 +44,16 @@ const VERDICT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(40);
 
 /// What the recipient's certificate records.
 #[derive(Clone)]
-pub(super) struct Credentials {
-    pub(super) authentication: Authentication,
+pub(crate) struct Credentials {
+    pub(crate) authentication: Authentication,
     /// A second provider's verified confirmation of the same answer.
-    pub(super) confirmation: Option<Vec<u8>>,
-    pub(super) needs_confirmation: bool,
+    pub(crate) confirmation: Option<Vec<u8>>,
+    pub(crate) needs_confirmation: bool,
 }
 
 /// The result of accepting or declining.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AcceptOrDeclineResult {
+pub(crate) enum AcceptOrDeclineResult {
     /// The mail's verdict, which may differ from the request. It has been stored.
     Verdict(Verdict),
     /// No verdict yet: the mail is large, or the cluster has still to decide whether a late request counts.
@@ -72,7 +72,7 @@ pub(super) enum AcceptOrDeclineResult {
 
 /// Why a mail that was accepted can't be shown.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum DecryptMailError {
+pub(crate) enum DecryptMailError {
     /// The sender has locked something other than what it signed.
     #[error("the decrypted content differs from what the sender signed")]
     Fraud,
@@ -84,38 +84,36 @@ pub(super) enum DecryptMailError {
 }
 
 /// Accepts or declines on behalf of the recipient, who has been authenticated.
-pub(super) async fn submit_answer(
-    pickup: Arc<Pickup>,
+pub(crate) async fn submit_answer(
+    agent: RecipientAgent,
     delivery: MailForPickup,
     request: RecipientRequest,
     credentials: Credentials,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
-    // A task of its own: it goes on if the browser does not wait.
+    // A task of its own: it goes on if the caller does not wait.
     let task =
-        tokio::spawn(
-            async move { Box::pin(sign_and_submit(&pickup, &delivery, request, credentials)).await },
-        );
+        tokio::spawn(async move { Box::pin(sign_and_submit(&agent, &delivery, request, credentials)).await });
     tokio::time::timeout(VERDICT_TIMEOUT, task).await.unwrap_or(Ok(Ok(AcceptOrDeclineResult::Undecided)))?
 }
 
 async fn sign_and_submit(
-    pickup: &Pickup,
+    agent: &RecipientAgent,
     delivery: &MailForPickup,
     request: RecipientRequest,
     credentials: Credentials,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
     let now = fairpost::now();
-    let Some(sealed_file) = pickup.gateway.store.files().read_usable(&delivery.sealed_file()).await? else {
+    let Some(sealed_file) = agent.gateway.store.files().read_usable(&delivery.sealed_file()).await? else {
         return Ok(AcceptOrDeclineResult::FileLost);
     };
     let mail = parse_sealed_mail(sealed_file).await?;
     // Store the header, so that the notice of acceptance can be sent even if the file is lost.
-    let store = &pickup.gateway.store;
+    let store = &agent.gateway.store;
     if store.sealed_header(&delivery.exchange).await?.is_none() {
         store.store_sealed_header(&delivery.exchange, &mail.header()).await?;
     }
     let request = if now >= delivery.expires { RecipientRequest::QueryVerdict } else { request };
-    let Some(identity) = recipient_identity(pickup, delivery, &mail, Some(credentials.clone())).await? else {
+    let Some(identity) = recipient_identity(agent, delivery, &mail, Some(credentials.clone())).await? else {
         return Ok(AcceptOrDeclineResult::RecipientKeyNotHeld);
     };
     // Another request may have had the key certified first, with another confirmation or none.
@@ -127,7 +125,7 @@ async fn sign_and_submit(
     }
     let withdrawal = match store.decided_or_withdrawing_mail(&delivery.exchange).await? {
         Some(sent_mail) if request != RecipientRequest::QueryVerdict && !sent_mail.stage.is_end() => {
-            Some(Box::pin(withdraw::submit_now(&pickup.gateway, &sent_mail)).await?)
+            Some(Box::pin(withdraw::submit_now(&agent.gateway, &sent_mail)).await?)
         }
         _ => None,
     };
@@ -135,22 +133,22 @@ async fn sign_and_submit(
         Some(Withdrawal::Decided(outcome)) => Ok(Some(*outcome)),
         Some(Withdrawal::Failed(error)) => Err((*error).into()),
         Some(Withdrawal::Rejected(_)) | None => {
-            pickup.backend.request_verdict(&delivery.cluster, request, &identity, &mail).await
+            agent.backend.request_verdict(&delivery.cluster, request, &identity, &mail).await
         }
     };
     if let Err(ClusterRequestError::Client(error)) = &result
-        && pickup.gateway.clusters.get(&delivery.cluster)?.is_undecidable(error, &mail).await
+        && agent.gateway.clusters.get(&delivery.cluster)?.is_undecidable(error, &mail).await
     {
         store.mark_undecidable(&delivery.exchange).await?;
         return Ok(AcceptOrDeclineResult::Undecidable);
     }
     let outcome = match result {
         Ok(Some(outcome)) => outcome,
-        Ok(None) => return schedule_verdict_check(pickup, delivery, AcceptOrDeclineResult::Undecided).await,
+        Ok(None) => return schedule_verdict_check(agent, delivery, AcceptOrDeclineResult::Undecided).await,
         Err(ClusterRequestError::Client(client::Error::Rejected(rejection)))
             if matches!(rejection.reason, Reason::TooLate | Reason::Undecided) =>
         {
-            return schedule_verdict_check(pickup, delivery, AcceptOrDeclineResult::Undecided).await;
+            return schedule_verdict_check(agent, delivery, AcceptOrDeclineResult::Undecided).await;
         }
         Err(ClusterRequestError::Client(client::Error::Rejected(rejection)))
             if matches!(rejection.reason, Reason::Certificate | Reason::Invalid) =>
@@ -167,14 +165,14 @@ async fn sign_and_submit(
         }
         Err(ClusterRequestError::Client(error)) if error.is_retryable() => {
             tracing::warn!(exchange = delivery.exchange, %error, "a recipient's acceptance or refusal did not reach the cluster");
-            return schedule_verdict_check(pickup, delivery, AcceptOrDeclineResult::Unreachable).await;
+            return schedule_verdict_check(agent, delivery, AcceptOrDeclineResult::Unreachable).await;
         }
         Err(error) => {
             return Err(error).context("cannot submit a recipient's acceptance or refusal");
         }
     };
     store.keep_verdict(&delivery.link, outcome.verdict.code(), &outcome.token.to_bytes()).await?;
-    // The one-time code has proved control of the address, so this identity can become the customer's permanent one. An
+    // The answer has proved control of the address, so this identity can become the customer's permanent one. An
     // address with capitals is excepted, because the sender chose that spelling.
     let is_lower_case = !delivery.recipient.as_str().bytes().any(|byte| byte.is_ascii_uppercase());
     if delivery.protocol == Protocol::Cmp2
@@ -182,7 +180,7 @@ async fn sign_and_submit(
         && is_lower_case
         && delivery.created >= store.ownership_period(domain(&delivery.recipient), 0).await?.from
     {
-        pickup.gateway.customers.store_if_absent(&identity).await?;
+        agent.gateway.customers.store_if_absent(&identity).await?;
     }
     match outcome.verdict {
         Verdict::Released => metrics::picked_up(RecipientPageEvent::Accepted),
@@ -195,23 +193,23 @@ async fn sign_and_submit(
 /// Has the mail's verdict checked soon, and returns `result`: the signed answer may have reached the cluster, and then
 /// counts even if the recipient never returns.
 async fn schedule_verdict_check(
-    pickup: &Pickup,
+    agent: &RecipientAgent,
     delivery: &MailForPickup,
     result: AcceptOrDeclineResult,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
-    pickup.gateway.store.hurry_exchange(&delivery.exchange).await?;
+    agent.gateway.store.hurry_exchange(&delivery.exchange).await?;
     Ok(result)
 }
 
 /// The identity with which this mail is answered and proved; none if it is sealed for a key that is not here. One that
 /// has no certificate yet gets it only with `credentials`.
 async fn recipient_identity(
-    pickup: &Pickup,
+    agent: &RecipientAgent,
     delivery: &MailForPickup,
     mail: &SealedMail,
     credentials: Option<Credentials>,
 ) -> anyhow::Result<Option<Arc<Identity>>> {
-    let (gateway, now) = (&pickup.gateway, fairpost::now());
+    let (gateway, now) = (&agent.gateway, fairpost::now());
     let decrypt = |encrypted: &[u8]| {
         gateway.vault.decrypt_identity(encrypted).context("cannot decrypt a recipient's stored keys")
     };
@@ -224,8 +222,8 @@ async fn recipient_identity(
         return Ok(Some(Arc::new(identity)));
     }
     let Some(credentials) = credentials else { return Ok(None) };
-    let (ca_directory, valid_until) =
-        (pickup.settings.authority.clone(), delivery.expires.plus(CERTIFICATE_MARGIN));
+    let Some(settings) = &gateway.config.pickup else { return Ok(None) };
+    let (ca_directory, valid_until) = (settings.authority.clone(), delivery.expires.plus(CERTIFICATE_MARGIN));
     let days = u32::try_from(valid_until.millis().saturating_sub(now.millis()).div_ceil(DAY_SECONDS * 1000))
         .unwrap_or(u32::MAX);
     let certification_task = spawn_blocking(move || {
@@ -250,16 +248,16 @@ async fn recipient_identity(
 }
 
 /// The proof of the verdict on a mail that was answered here.
-pub(super) async fn prove(pickup: &Pickup, delivery: &MailForPickup) -> anyhow::Result<Proof> {
-    let (mail, identity) = load_mail_and_identity(pickup, delivery).await?;
-    Ok(pickup.backend.prove(&delivery.cluster, &identity, &mail).await?)
+pub(crate) async fn prove(agent: &RecipientAgent, delivery: &MailForPickup) -> anyhow::Result<Proof> {
+    let (mail, identity) = load_mail_and_identity(agent, delivery).await?;
+    Ok(agent.backend.prove(&delivery.cluster, &identity, &mail).await?)
 }
 
-pub(super) async fn sealed_file(
-    pickup: &Pickup,
+pub(crate) async fn sealed_file(
+    agent: &RecipientAgent,
     delivery: &MailForPickup,
 ) -> Result<SpooledBuffer, DecryptMailError> {
-    pickup.gateway.store.files().read_usable(&delivery.sealed_file()).await?.ok_or(DecryptMailError::FileLost)
+    agent.gateway.store.files().read_usable(&delivery.sealed_file()).await?.ok_or(DecryptMailError::FileLost)
 }
 
 async fn parse_sealed_mail(sealed_file: SpooledBuffer) -> anyhow::Result<SealedMail> {
@@ -268,28 +266,28 @@ async fn parse_sealed_mail(sealed_file: SpooledBuffer) -> anyhow::Result<SealedM
 
 /// The sealed mail, and the identity with which it was accepted.
 async fn load_mail_and_identity(
-    pickup: &Pickup,
+    agent: &RecipientAgent,
     delivery: &MailForPickup,
 ) -> Result<(SealedMail, Arc<Identity>), DecryptMailError> {
-    let mail = parse_sealed_mail(sealed_file(pickup, delivery).await?).await?;
-    let identity = recipient_identity(pickup, delivery, &mail, None).await?;
+    let mail = parse_sealed_mail(sealed_file(agent, delivery).await?).await?;
+    let identity = recipient_identity(agent, delivery, &mail, None).await?;
     Ok((mail, identity.ok_or(DecryptMailError::FileLost)?))
 }
 
 /// The proof that the sender of this mail locked something other than what it signed. Verifying it requires the sealed
 /// mail.
-pub(super) async fn prove_fraud(
-    pickup: &Pickup,
+pub(crate) async fn prove_fraud(
+    agent: &RecipientAgent,
     delivery: &MailForPickup,
 ) -> Result<Proof, DecryptMailError> {
-    let (mail, identity) = load_mail_and_identity(pickup, delivery).await?;
-    let proof = pickup.backend.prove_fraud(&delivery.cluster, &identity, &mail).await;
+    let (mail, identity) = load_mail_and_identity(agent, delivery).await?;
+    let proof = agent.backend.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
 }
 
 /// Decrypts an accepted mail, and returns its exact content, positioned at its start.
-pub(super) async fn open(
-    pickup: &Pickup,
+pub(crate) async fn open(
+    agent: &RecipientAgent,
     delivery: &MailForPickup,
     sealed: SpooledBuffer,
 ) -> Result<Spool, DecryptMailError> {
@@ -298,7 +296,7 @@ pub(super) async fn open(
     let token =
         Token::parse(token).context("cannot parse the mail's decryption token stored in the database")?;
     let mail = parse_sealed_mail(sealed).await?;
-    let gateway = &pickup.gateway;
+    let gateway = &agent.gateway;
     let identity = match (mail.terms().recipient.key, &delivery.identity) {
         // Under CMP1 the token alone decrypts, so any key will do.
         (None, _) => Arc::new(Identity::generate(delivery.recipient.clone())),

@@ -1,4 +1,5 @@
-//! The external services of the pickup pages: clusters for verdicts, and Postfix for mail. Tests substitute their own.
+//! The external services that a recipient needs: clusters for verdicts, and Postfix for mail. Tests substitute their
+//! own.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,7 +15,7 @@ use crate::services::smtp::{self, ReturnPath};
 
 /// A recipient's request to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RecipientRequest {
+pub(crate) enum RecipientRequest {
     /// Sign and submit the receipt.
     Accept,
     /// Sign and submit the refusal.
@@ -25,7 +26,7 @@ pub(super) enum RecipientRequest {
 
 /// Through which of Postfix's ports a mail goes, and with which return path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ReinjectionRoute {
+pub(crate) enum ReinjectionRoute {
     DkimSigned(ReturnPath),
     /// The port that does not sign, for content that outsiders wrote.
     Unsigned(ReturnPath),
@@ -33,7 +34,7 @@ pub(super) enum ReinjectionRoute {
 
 /// Why there is no verdict.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ClusterRequestError {
+pub(crate) enum ClusterRequestError {
     #[error(transparent)]
     Client(#[from] client::Error),
     #[error(transparent)]
@@ -41,7 +42,7 @@ pub(super) enum ClusterRequestError {
 }
 
 /// Clusters and Postfix, as the pages need them.
-pub(super) trait ClusterAndSmtpClient: Send + Sync {
+pub(crate) trait ClusterAndSmtpClient: Send + Sync {
     /// Makes the request, and returns the mail's verdict; `None` if it is undecided.
     fn request_verdict<'a>(
         &'a self,

@@ -1,0 +1,61 @@
+//! Exports a received mail: what its recipient's key would get, and no more.
+
+use anyhow::Context as _;
+use fairpost::Proof;
+
+use super::{Export, Files, PROOF_FILE, create_index, directory_name};
+use crate::delivery::answer::{RecipientAgent, documents};
+use crate::delivery::evidence::inbound;
+use crate::model::{ReceivedMail, ReceivedObject, spreadsheet_cell};
+use crate::storage::files::SpooledBuffer;
+
+pub(super) const DIRECTORY: &str = "received";
+const COLUMNS: [&str; 9] =
+    ["id", "from", "to", "stage", "submitted", "deadline", "decided", "directory", "files"];
+
+impl Export<'_> {
+    pub(super) async fn add_received(&mut self, mail: &ReceivedMail) -> anyhow::Result<()> {
+        let name = directory_name(mail.created, &mail.exchange);
+        let files = Box::pin(files(&RecipientAgent::new(self.gateway), mail, self.includes_content)).await;
+        let written_files = self.write_files(&format!("{DIRECTORY}/{name}"), &mail.exchange, files).await?;
+        let row = [
+            mail.exchange.clone(),
+            mail.sender.to_string(),
+            mail.recipient.to_string(),
+            mail.stage().name().to_owned(),
+            mail.created.to_string(),
+            mail.expires.to_string(),
+            mail.decided.map(|time| time.to_string()).unwrap_or_default(),
+            name,
+            written_files.join(" "),
+        ];
+        let index = match &mut self.received_index {
+            Some(index) => index,
+            slot => slot.insert(create_index(&self.directory.join(DIRECTORY), &COLUMNS)?),
+        };
+        self.summary.received_mails += 1;
+        Ok(index.write_record(row.iter().map(|cell| spreadsheet_cell(cell)))?)
+    }
+}
+
+async fn files(agent: &RecipientAgent, mail: &ReceivedMail, includes_content: bool) -> Files {
+    let json = serde_json::to_vec(&ReceivedObject::new(mail)).map(|json| Some(json.into()));
+    let mut files: Files = vec![("mail.json", json.map_err(Into::into))];
+    if !mail.withholds_certificate() {
+        let is_proved = mail.decided.is_some() || mail.pickup_verdict.is_some();
+        let require_file = |file: anyhow::Result<Option<SpooledBuffer>>| match file? {
+            None if !is_proved => Ok(None),
+            file => file.context("the gateway has no proof of the outcome, or not yet").map(Some),
+        };
+        let certificate = Box::pin(documents::received_certificate(agent, mail, includes_content)).await;
+        files.push(("certificate.pdf", require_file(certificate)));
+        let proof = inbound::stored_proof(&agent.gateway, &mail.exchange).await;
+        let without_key = |proof| Proof { disclosure: None, ..proof }.to_bytes().into();
+        files.push((PROOF_FILE, require_file(proof.map(|proof| proof.map(without_key)))));
+    }
+    if includes_content {
+        let letter = Box::pin(documents::received_letter(agent, mail)).await;
+        files.push(("letter.eml", letter.map(|letter| letter.map(Into::into)).map_err(Into::into)));
+    }
+    files
+}

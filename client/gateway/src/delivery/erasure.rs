@@ -1,0 +1,89 @@
+//! Erases the content of one mail at the provider's request, and keeps the evidence of its outcome.
+//!
+//! Only the command `mail erase` leads here. A sender could otherwise take an accepted letter from its recipient, and
+//! keep the receipt (`api::tests::single_letters`).
+
+use anyhow::{Context as _, bail, ensure};
+use fairpost::Span;
+
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
+use crate::model::retention::Setting;
+use crate::model::{Mail, ReceivedStage, certificate_file, reference};
+
+/// Longer than a task may run.
+const REPETITION_DELAY: Span = Span::from_seconds(900);
+
+/// Fails unless the mail of this exchange may be erased now.
+///
+/// # Errors
+///
+/// When it has a hold, is still open, or has no proof that would remain as its evidence.
+pub async fn expect_erasable(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
+    let (store, number) = (&gateway.store, reference::mail_number(exchange));
+    store.database().expect_known_schema().await?;
+    if let Some(since) = store.held_since(exchange).await? {
+        bail!(
+            "the mail has been on hold since {since}. If it may be erased, run `fairpost-gateway mail hold --lift \
+             {number}` first"
+        );
+    }
+    // With another database's files, the content would stay.
+    store.expect_own_files().await?;
+    let Some(mail) = store.mail_by_exchange(exchange).await? else {
+        let received = store.received(exchange).await?;
+        ensure!(
+            received.is_some_and(|mail| mail.recorded_stage != ReceivedStage::Open),
+            "the mail is still open. Ask its sender to withdraw it or its recipient to decline it, or wait for its \
+             deadline"
+        );
+        // This copies the proof out of the certificate that is about to be deleted.
+        return evidence::inbound::stored_proof(gateway, exchange).await.map(drop);
+    };
+    ensure!(
+        !mail.is_open(),
+        "the mail is still open. Run `fairpost-gateway mail withdraw {number}`, and erase it once `mail show` has \
+         its outcome"
+    );
+    ensure!(
+        evidence::parsed_proof(gateway, &mail).await?.is_some()
+            || store.files().read(&certificate_file(exchange)).await?.is_none()
+            || evidence::inbound::stored_proof(gateway, exchange).await?.is_some(),
+        "erasing would destroy the only evidence of the outcome: restore the file {} from a backup first",
+        mail.proof_file()
+    );
+    Ok(())
+}
+
+/// Erases a mail that has passed [`expect_erasable`]. It can be repeated.
+///
+/// # Errors
+///
+/// When the database or the files can't be written, or no certificate can be issued. The queue then completes it.
+pub async fn erase(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
+    gateway.store.record_erasure(exchange, fairpost::now().plus(REPETITION_DELAY)).await?;
+    Box::pin(complete(gateway, exchange)).await.context(
+        "the recipient's link is closed, but the erasure is incomplete. Repeat this command, or leave it to a running \
+         gateway, which tries again in 15 minutes",
+    )?;
+    ensure!(
+        gateway.store.database().checkpoint().await?,
+        "the content was deleted, but a backup or another reader keeps copies in gateway.db-wal: repeat this command"
+    );
+    Ok(())
+}
+
+/// Deletes what is left of an erased mail's content, and issues the certificate that states the erasure.
+pub(crate) async fn complete(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
+    let store = &gateway.store;
+    store.expect_own_files().await?;
+    if let Some(mail) = store.mail_by_exchange(exchange).await? {
+        store.archive(&mail, gateway.config.retention_in_force(Setting::KeepReferences) > 0).await?;
+        return Box::pin(evidence::reissue(gateway, &Mail { is_archived: true, ..mail })).await;
+    }
+    store.archive_received(exchange).await?;
+    if let Some(mail) = store.received(exchange).await? {
+        Box::pin(evidence::inbound::reissue(gateway, &mail)).await?;
+    }
+    Ok(())
+}

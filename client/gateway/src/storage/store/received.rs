@@ -1,0 +1,191 @@
+//! Customers' registers of the mails that they have received.
+
+use fairpost::{Address, Timestamp, Verdict};
+use sqlx::any::AnyRow;
+use sqlx::{AnyConnection, Row as _};
+
+use super::closed_accounts::Tenure;
+use super::database::Query;
+use super::paginated_queries::{Cursor, MailFilter, owner_column};
+use super::retention::BATCH_SIZE;
+use super::{Database, Result, Store, address, decode_error, millis, protocol, schema, tasks, time};
+use crate::model::retention::days;
+use crate::model::{
+    AddressOrDomain, MailForPickup, ReceivedMail, ReceivedStage, ReceivedTopic, Task, domain, reference,
+};
+
+impl Store {
+    /// Enters a mail with its tasks, unless it is there. `keep_days` is the recipient's domain's own period.
+    pub(crate) async fn add_received(&self, mail: &ReceivedMail, keep_days: Option<u32>) -> Result<()> {
+        let insert = "INSERT INTO received_mails (exchange, cluster, sender, recipient, domain, language, protocol, \
+                      created, expires, is_guarded, kept_until, stage, archived, feed_number) \
+                      VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, 'open', 0, 0) ON CONFLICT DO NOTHING";
+        let texts = [&mail.exchange, &mail.cluster, mail.sender.as_str(), mail.recipient.as_str()];
+        let texts = texts.into_iter().chain([domain(&mail.recipient), &mail.language]).map(str::to_owned);
+        let numbers = [
+            i64::from(mail.protocol.code()),
+            millis(mail.created),
+            millis(mail.expires),
+            i64::from(mail.is_guarded),
+            keep_days.map_or(0, |count| millis(mail.expires.plus(days(count)))),
+        ];
+        let insert = numbers.into_iter().fold(texts.fold(sqlx::query(insert), Query::bind), Query::bind);
+        let exchange = mail.exchange.clone();
+        let change = self.database.transact(|connection| {
+            Box::pin(async move {
+                if insert.execute(&mut *connection).await?.rows_affected() > 0 {
+                    let follow = Task::Receive { exchange: exchange.clone() };
+                    tasks::insert(connection, &[follow], fairpost::now()).await?;
+                    return queue_call(connection, exchange, ReceivedTopic::Arrived).await;
+                }
+                // An archived mail that arrives again has content again, which the cleanup has to find.
+                let update = sqlx::query("UPDATE received_mails SET archived = 0 WHERE exchange = $1");
+                update.bind(exchange).execute(connection).await.map(drop)
+            })
+        });
+        change.await?;
+        self.wake_task_runner();
+        Ok(())
+    }
+
+    /// Records the final stage of an open mail, and announces it.
+    pub(crate) async fn end_received(
+        &self,
+        exchange: &str,
+        stage: ReceivedStage,
+        decided_at: Option<Timestamp>,
+    ) -> Result<()> {
+        let update = "UPDATE received_mails SET stage = $2, decided = $3, feed_number = 0 \
+                      WHERE exchange = $1 AND stage = 'open'";
+        let update =
+            sqlx::query(update).bind(exchange.to_owned()).bind(stage.name()).bind(decided_at.map(millis));
+        let exchange = exchange.to_owned();
+        let change = self.database.transact(|connection| {
+            Box::pin(async move {
+                if update.execute(&mut *connection).await?.rows_affected() > 0 {
+                    queue_call(connection, exchange, ReceivedTopic::Ended).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await
+    }
+
+    pub(crate) async fn received(&self, exchange: &str) -> Result<Option<ReceivedMail>> {
+        let query = sqlx::query(select!(received_mails, "WHERE exchange = $1")).bind(exchange);
+        Ok(self.fetch_received(query).await?.pop())
+    }
+
+    /// The received mail with this number or exchange, unless several have that number.
+    pub(crate) async fn received_by_number(&self, search_text: &str) -> Result<Option<ReceivedMail>> {
+        let Some(digits) = reference::read_number(search_text) else { return Ok(None) };
+        let query = sqlx::query(select!(received_mails, "WHERE exchange BETWEEN $1 AND $2"));
+        let query = query.bind(format!("{digits:0<64}")).bind(format!("{digits:f<64}"));
+        let mut mails = self.fetch_received(query).await?;
+        Ok(mails.pop().filter(|_| mails.is_empty()))
+    }
+
+    /// Whether the mail came to its domain's current owner.
+    pub(crate) async fn is_for_current_owner(&self, mail: &ReceivedMail) -> Result<bool> {
+        Ok(self.ownership_period(domain(&mail.recipient), 0).await?.from <= mail.created)
+    }
+
+    /// The current owner's mails that came or changed after the position `after`, each with its own position.
+    pub(crate) async fn received_after(
+        &self,
+        owner: &AddressOrDomain,
+        after: i64,
+        limit: u32,
+    ) -> Result<Vec<(i64, ReceivedMail)>> {
+        self.number_received_mails(owner.domain()).await?;
+        let query = format!(
+            "SELECT {} FROM received_mails WHERE {} AND feed_number > $2 ORDER BY feed_number LIMIT $3",
+            columns!(received_mails),
+            is_received_by_sql(owner, self.ownership_period(owner.domain(), 0).await?)
+        );
+        let query = sqlx::query(&query).bind(owner.to_string().to_ascii_lowercase()).bind(after);
+        let rows = self.database.fetch_all(query.bind(i64::from(limit))).await?;
+        rows.iter().map(|row| Ok((row.try_get("feed_number")?, from_row(row)?))).collect()
+    }
+
+    /// One page of an owner's mails, the oldest first. Of `filter`, the recipient, the times and the tenure apply.
+    pub(crate) async fn received_by(
+        &self,
+        owner: &AddressOrDomain,
+        filter: &MailFilter,
+        after: Option<Cursor>,
+    ) -> Result<Vec<ReceivedMail>> {
+        let tenure = match filter.tenure {
+            Some(tenure) => tenure,
+            None => self.ownership_period(owner.domain(), 0).await?,
+        };
+        let query = format!(
+            "SELECT {} FROM received_mails WHERE {} AND (created, exchange) > ($2, $3) AND created < $4 \
+             AND $5 IN ('', lower(recipient)) ORDER BY created, exchange LIMIT {BATCH_SIZE}",
+            columns!(received_mails),
+            is_received_by_sql(owner, tenure)
+        );
+        let (created, exchange) = after.unwrap_or((filter.created_from.map_or(0, millis), String::new()));
+        let query =
+            sqlx::query(&query).bind(owner.to_string().to_ascii_lowercase()).bind(created).bind(exchange);
+        let recipient = filter.recipient.as_ref().map_or("", Address::as_str).to_ascii_lowercase();
+        self.fetch_received(query.bind(filter.created_before.map_or(i64::MAX, millis)).bind(recipient)).await
+    }
+
+    /// One batch of the deliveries that may be missing from the registers, such as those of earlier releases.
+    pub(crate) async fn unchecked_deliveries(&self) -> Result<Vec<MailForPickup>> {
+        let query = sqlx::query(select!(deliveries, "WHERE has_mail = 0 ORDER BY expires LIMIT $1"));
+        self.fetch_deliveries(query.bind(BATCH_SIZE)).await
+    }
+
+    pub(crate) async fn mark_deliveries_checked(&self, deliveries: Vec<MailForPickup>) -> anyhow::Result<()> {
+        let update = "UPDATE deliveries SET has_mail = 1 WHERE link = $1";
+        self.execute_in_transaction(deliveries.into_iter().map(|delivery| (update, delivery.link)).collect())
+            .await
+    }
+
+    pub(super) async fn fetch_received(&self, query: Query<'_>) -> Result<Vec<ReceivedMail>> {
+        self.database.fetch_all(query).await?.iter().map(from_row).collect()
+    }
+}
+
+impl Database {
+    /// Whether the schema has the registers. Backups and checks also read older ones.
+    pub(super) async fn has_registers(&self) -> Result<bool> {
+        schema::has_table(&mut *self.pool().acquire().await?, self.is_sqlite(), "received_mails").await
+    }
+}
+
+/// The SQL condition on `received_mails` for the owner `$1`, in lower case.
+pub(super) fn is_received_by_sql(owner: &AddressOrDomain, tenure: Tenure) -> String {
+    format!("{} = $1 AND {}", owner_column(owner, "lower(recipient)"), tenure.contains_sql("created"))
+}
+
+/// Queues the event, if the recipient or his domain has any webhook.
+async fn queue_call(connection: &mut AnyConnection, exchange: String, topic: ReceivedTopic) -> Result<()> {
+    let insert = "INSERT INTO tasks (name, due, tries) SELECT $2, $3, 0 FROM received_mails WHERE exchange = $1 \
+                  AND EXISTS (SELECT 1 FROM api_webhooks WHERE lower(owner) IN (lower(recipient), domain)) \
+                  ON CONFLICT DO NOTHING";
+    let insert =
+        sqlx::query(insert).bind(exchange.clone()).bind(Task::CallReceived { exchange, topic }.name());
+    insert.bind(millis(fairpost::now())).execute(connection).await.map(drop)
+}
+
+fn from_row(row: &AnyRow) -> Result<ReceivedMail> {
+    let (stage, verdict): (&str, Option<i64>) = (row.try_get("stage")?, row.try_get("pickup_verdict")?);
+    let recorded_stage = ReceivedStage::ALL.into_iter().find(|known| known.name() == stage);
+    Ok(ReceivedMail {
+        exchange: row.try_get("exchange")?,
+        cluster: row.try_get("cluster")?,
+        sender: address(row, "sender")?,
+        recipient: address(row, "recipient")?,
+        language: row.try_get("language")?,
+        protocol: protocol(row, "protocol")?,
+        created: time(row.try_get("created")?),
+        expires: time(row.try_get("expires")?),
+        is_guarded: row.try_get::<i64, _>("is_guarded")? == 1,
+        recorded_stage: recorded_stage.ok_or_else(|| decode_error("stage"))?,
+        decided: row.try_get::<Option<i64>, _>("decided")?.map(time),
+        pickup_verdict: verdict.and_then(|code| Verdict::from_code(u8::try_from(code).ok()?)),
+    })
+}
