@@ -1,15 +1,18 @@
 //! Tests that a gateway of an earlier release keeps working while a new one migrates their database and runs beside it.
 
+use std::io::Cursor;
 use std::net::Ipv4Addr;
 
+use fairpost::seal::{Options, seal_to_address};
+use fairpost::{Address, Protocol};
 use fairpost_fixtures::postgres;
 use fairpost_tests::fault_injection::command;
 use fairpost_tests::postfix::MailServer;
 use fairpost_tests::release::{BEFORE_JOURNAL, BEFORE_OVERDUE_POSITIONS, LATEST, Release};
-use fairpost_tests::{Cluster, Settings, eventually};
+use fairpost_tests::{Cluster, Settings, certified_identity, eventually};
 
 use crate::browser::Browser;
-use crate::letters::pdf_text;
+use crate::letters::{pack, pdf_text};
 use crate::site::TestProvider;
 
 const ANNA: &str = "anna@example.org";
@@ -41,6 +44,75 @@ async fn wait_for_notification(provider: &TestProvider, to: &str, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_release_works_beside_this_one() {
     Box::pin(run_beside(LATEST, "We have disabled the link", "The provider states that it disabled")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_release_breaks_no_hold_and_undoes_no_erasure() {
+    const BEA: &str = "bea@example.com";
+    let database = postgres::Server::start();
+    let settings = format!("database = '{}'", database.address("postgres"));
+    let sql = |query: &str| command("psql", [database.address("postgres").as_str(), "-Atc", query]).unwrap();
+    let cluster = Cluster::start(Settings::default()).await.unwrap();
+    let mut provider =
+        TestProvider::without_gateway(cluster, MailServer::start().await.unwrap(), &settings, vec![]).await;
+    provider.gateway.release = Release::from_commit(LATEST).unwrap();
+    provider.gateway.launch();
+    let eve =
+        certified_identity(&provider.cluster.ca_directory(), "eve@example.net", 30, fairpost::now()).unwrap();
+    let (options, mut part) = (Options { protocol: Protocol::Cmp1, ..Options::default() }, Vec::new());
+    let (bea, letter) = (Address::parse(BEA).unwrap(), Cursor::new("Subject: Lease\r\n\r\nIt ends.\r\n"));
+    let sealed = seal_to_address(&eve, &bea, &provider.cluster.trust, options, letter, &mut part).unwrap();
+    let deliver = async || {
+        provider
+            .postfix
+            .deliver_inbound("eve@example.net", &[BEA], &pack(&sealed.terms, &part))
+            .await
+            .unwrap();
+        provider.postfix.wait_for_empty_queues().await.unwrap();
+    };
+    provider.gateway.wait_ready().await;
+    deliver().await;
+    send(&provider, "held@example.net").await;
+    for to in [BEA, "held@example.net"] {
+        assert!(Browser::visit(&provider, to).await.accept(&provider, to).await.contains("It ends."));
+    }
+    provider.gateway.wait_for_stage("accepted", 1).await;
+    provider.gateway.wait_idle().await;
+
+    // The new gateway enters the old one's mail in Bea's register.
+    let new_gateway = provider.second_gateway(Ipv4Addr::new(127, 0, 0, 2).into());
+    new_gateway.wait_ready().await;
+    let is_entered = async || (sql("SELECT stage FROM received_mails").trim() == "accepted").then_some(());
+    eventually("the accepted mail in the register", is_entered).await.unwrap();
+    new_gateway.kill();
+    let held = sql("SELECT id FROM mails").trim().to_owned();
+    new_gateway.succeed(&format!("mail hold {held}")).await;
+    assert_eq!(new_gateway.command(&["mail", "erase", "--yes", &held]).await.code, Some(1));
+    let exchange = sealed.exchange.to_string();
+    assert_eq!(new_gateway.command(&["mail", "erase", &exchange]).await.code, Some(1));
+    assert_eq!(sql(&format!("SELECT COUNT(*) FROM deliveries WHERE recipient = '{BEA}'")).trim(), "1");
+    new_gateway.succeed(&format!("mail erase --yes {}", &exchange[..16])).await;
+
+    let key = new_gateway.succeed("api-key new --receive --name mailroom example.org").await;
+    let (url, header) = (
+        format!("http://{}/v1/mails", provider.postfix.ports.spare[3]),
+        format!("Authorization: Bearer {}", key.trim()),
+    );
+    assert_eq!(
+        command("curl", ["-so", "/dev/null", "-w", "%{http_code}", "-H", &header, &url]).unwrap(),
+        "401"
+    );
+    deliver().await;
+    assert_eq!(sql(&format!("SELECT COUNT(*) FROM deliveries WHERE recipient = '{BEA}'")).trim(), "0");
+    assert!(new_gateway.succeed(&format!("mail hold {exchange}")).await.contains("only its evidence"));
+
+    sql("UPDATE mails SET expires = 1");
+    provider.gateway.kill();
+    provider.gateway.launch();
+    let has_declined = async || provider.gateway.log().contains("left to newer gateways").then_some(());
+    eventually("the old gateway's first cleanup", has_declined).await.unwrap();
+    assert_eq!(provider.gateway.command(&["customer", "remove", ANNA]).await.code, Some(1));
+    assert!(new_gateway.succeed(&format!("mail hold {held}")).await.contains("its content and its evidence"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 
 mod batches;
 mod mailings;
+mod receiving;
 mod restores;
 mod services;
 
@@ -104,6 +105,7 @@ async fn statements_agree_with_what_happened() {
         let actions = choose_actions(seed);
         println!("{actions:?}");
         let mut scenario = Box::pin(Scenario::start(seed, actions.contains(&Action::LostHsm))).await;
+        let mut mailroom = Box::pin(scenario.open_mailroom()).await;
         for (index, action) in actions.iter().enumerate() {
             // The backup for the next restore is taken at a random earlier step, so that the restore undoes some
             // actions.
@@ -118,8 +120,12 @@ async fn statements_agree_with_what_happened() {
             scenario.expect_one_mail_for_each_recipient();
             scenario.try_invitations(&scenario.record.stopped_recipients).await;
             Box::pin(scenario.routine_event()).await;
+            Box::pin(mailroom.accept_one(&mut scenario)).await;
+            Box::pin(mailroom.expect_only_own_accepted_letters(&scenario)).await;
         }
         Box::pin(scenario.finish()).await;
+        Box::pin(mailroom.expect_only_own_accepted_letters(&scenario)).await;
+        mailroom.expect_all_ends_seen(&scenario);
         let findings = Box::pin(super::judge::findings(&scenario.run.provider, &scenario.record)).await;
         assert!(findings.is_empty(), "seed {seed}, {actions:?}:\n{}", findings.join("\n"));
     }
