@@ -108,7 +108,7 @@ pub enum TimelineEventKind {
 }
 
 impl TimelineEventKind {
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 41] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
