@@ -9,6 +9,7 @@
 //! - No guess decides between two sheets with addresses.
 //! - calamine gets a file only after its unpacked size has been measured, whatever the archive declares.
 
+use std::collections::{HashMap, HashSet};
 use std::io::{Cursor, Read as _};
 use std::iter::repeat_n;
 
@@ -47,7 +48,10 @@ pub(super) fn is_zip(bytes: &[u8]) -> bool {
 
 /// The visible sheet that has addresses, or else the first that has anything, with tabs between its cells.
 pub(super) fn read(bytes: &[u8]) -> Result<String, Refusal> {
-    let mut sheets = if check_archive(bytes)? { read_ods(bytes)? } else { read_xlsx(bytes)? };
+    let mut sheets = match check_archive(bytes)? {
+        Some(drawing_cells) => read_ods(bytes, &drawing_cells)?,
+        None => read_xlsx(bytes)?,
+    };
     let has_addresses = sheets.iter().any(|sheet| sheet.has_addresses);
     sheets.retain(|sheet| sheet.has_addresses == has_addresses && !sheet.text.is_empty());
     if has_addresses && sheets.len() > 1 {
@@ -66,25 +70,27 @@ impl Budget {
     }
 }
 
-/// Applies the limits. Returns whether the archive is an OpenDocument file.
-fn check_archive(bytes: &[u8]) -> Result<bool, Refusal> {
+/// By sheet, the positions of the .ods cells that anchor a drawing with text, which calamine adds to the cell's own.
+type DrawingCells = HashMap<String, HashSet<(usize, usize)>>;
+
+/// Applies the limits. Returns `None` unless the archive is an OpenDocument file.
+fn check_archive(bytes: &[u8]) -> Result<Option<DrawingCells>, Refusal> {
     let mut archive = ZipArchive::new(Cursor::new(bytes))?;
-    let (mut unpacked_bytes, mut is_ods) = (Budget(MAX_UNPACKED_BYTES), false);
+    let (mut unpacked_bytes, mut drawing_cells) = (Budget(MAX_UNPACKED_BYTES), None);
     for index in 0..archive.len() {
         let (entry, mut content) = (archive.by_index(index)?, Vec::new());
         let is_ods_content = entry.name_raw().eq_ignore_ascii_case(b"content.xml");
         entry.take(unpacked_bytes.0 as u64 + 1).read_to_end(&mut content)?;
         unpacked_bytes.spend(content.len())?;
         if is_ods_content {
-            check_repetitions(&content)?;
-            is_ods = true;
+            drawing_cells = Some(scan_ods(&content)?);
         }
     }
-    Ok(is_ods)
+    Ok(drawing_cells)
 }
 
 /// Measures an .ods file's sheets with their repeated rows, cells and spaces, all of which calamine expands in memory.
-fn check_repetitions(content: &[u8]) -> Result<(), Refusal> {
+fn scan_ods(content: &[u8]) -> Result<DrawingCells, Refusal> {
     let (mut cells, mut text_bytes) = (Budget(MAX_CELLS), Budget(MAX_UNPACKED_BYTES));
     let mut reader = quick_xml::Reader::from_reader(content);
     reader.config_mut().expand_empty_elements = true;
@@ -101,6 +107,7 @@ fn check_repetitions(content: &[u8]) -> Result<(), Refusal> {
     let (mut depth, mut rows, mut columns, mut row_repeats, mut cell_repeats) = (0, 0, 0, 0, 0);
     // The extent of the sheet's filled cells, and how often the current cell is stored.
     let (mut height, mut width, mut copies) = (0_usize, 0, 0_usize);
+    let (mut sheet_name, mut has_drawing, mut drawing_cells) = (String::new(), false, DrawingCells::new());
     loop {
         let start = reader.buffer_position();
         match reader.read_event()? {
@@ -109,7 +116,11 @@ fn check_repetitions(content: &[u8]) -> Result<(), Refusal> {
                 depth += usize::from(level.is_some());
                 match level {
                     Some(level) if level != depth => return Err(Refusal::Unreadable),
-                    Some(1) => (rows, height, width) = (0, 0, 0),
+                    Some(1) => {
+                        (rows, height, width) = (0, 0, 0);
+                        let name = element.try_get_attribute("table:name")?.map(|name| name.value);
+                        sheet_name = quick_xml::escape::unescape(&name.unwrap_or_default())?.into_owned();
+                    }
                     Some(2) => {
                         row_repeats = count(&element, "table:number-rows-repeated")?;
                         (rows, columns, cell_repeats) = (rows + row_repeats, 0, 0);
@@ -131,16 +142,20 @@ fn check_repetitions(content: &[u8]) -> Result<(), Refusal> {
                     None if element.name().0 == "text:s" => {
                         text_bytes.spend(copies.saturating_mul(count(&element, "text:c")?))?;
                     }
-                    None => {}
+                    None => has_drawing |= depth == 3 && element.name().0.starts_with("draw:"),
                 }
+            }
+            Event::Text(text) if has_drawing && !text.xml10_content().trim().is_empty() => {
+                text_bytes.spend(sheet_name.len())?;
+                drawing_cells.entry(sheet_name.clone()).or_default().insert((rows - 1, columns - 1));
             }
             Event::End(element) => {
                 if let Some(level) = level(element.name().0) {
-                    (depth, copies) = (level - 1, 0);
+                    (depth, copies, has_drawing) = (level - 1, 0, false);
                     cells.spend(if level == 1 { height.saturating_mul(width) } else { 0 })?;
                 }
             }
-            Event::Eof => return if depth == 0 { Ok(()) } else { Err(Refusal::Unreadable) },
+            Event::Eof => return if depth == 0 { Ok(drawing_cells) } else { Err(Refusal::Unreadable) },
             _ => {}
         }
         text_bytes.spend(copies.saturating_mul(usize::try_from(reader.buffer_position() - start)?))?;
@@ -156,14 +171,19 @@ fn visible_sheets<'b>(workbook: &impl Reader<Cursor<&'b [u8]>>) -> Result<Vec<Sh
     Ok(sheets.map(|sheet| Sheet { name: sheet.name.clone(), ..Sheet::default() }).collect())
 }
 
-fn read_ods(bytes: &[u8]) -> Result<Vec<Sheet>, Refusal> {
+fn read_ods(bytes: &[u8], drawing_cells: &DrawingCells) -> Result<Vec<Sheet>, Refusal> {
     let mut workbook = Ods::new(Cursor::new(bytes))?;
     let (mut sheets, mut text_bytes) = (visible_sheets(&workbook)?, Budget(MAX_UNPACKED_BYTES));
+    let unread_cell = Data::String(UNREAD_CELL.to_owned());
     for sheet in &mut sheets {
         let range = workbook.worksheet_range(&sheet.name)?;
         let (top, left) = range.start().unwrap_or_default();
+        let drawing_cells = drawing_cells.get(&sheet.name);
         for (row, column, value) in range.used_cells() {
-            sheet.add_cell((top as usize + row, left as usize + column), value, &mut text_bytes)?;
+            let position = (top as usize + row, left as usize + column);
+            let is_mixed = matches!(value, Data::String(_))
+                && drawing_cells.is_some_and(|cells| cells.contains(&position));
+            sheet.add_cell(position, if is_mixed { &unread_cell } else { value }, &mut text_bytes)?;
         }
     }
     Ok(sheets)

@@ -63,6 +63,19 @@ async fn other_cells_block_only_in_a_column_that_is_used() {
 }
 
 #[tokio::test]
+async fn a_drawings_text_is_not_taken_for_a_name() {
+    let (_portal, anna) = PortalGateway::with_anna().await;
+    let name = "<text:p>Ida Berg</text:p>";
+    for (drawing, status, text) in [
+        ("<draw:text-box><text:p>Draft</text:p></draw:text-box>", 422, "In column C"),
+        ("<draw:image><text:p/></draw:image>", 200, "Send 3 letters"),
+    ] {
+        let workbook = edited(ODS, CONTENT, name, &format!("{name}<draw:frame>{drawing}</draw:frame>"));
+        load(&anna, "a.ods", &workbook).await.expect(status, text);
+    }
+}
+
+#[tokio::test]
 async fn no_guess_decides_between_two_sheets() {
     let (_portal, anna) = PortalGateway::with_anna().await;
     for workbook in [
