@@ -353,7 +353,8 @@ async fn evidence_outlives_its_cluster() {
         let exported = Box::pin(export::export(&gateway, &owner, &MailFilter::default(), false, out.path()))
             .await
             .unwrap();
-        assert_eq!((exported.files, exported.missing_files), (3, vec![]));
+        // The fixture's other mail has only its `mail.json`.
+        assert_eq!((exported.mails, exported.files, exported.missing_files), (2, 5, vec![]));
         let trust = trust::load(&trust::kept(out.path(), old)).unwrap();
         verify::verify(&Proof::parse(&embedded.proof).unwrap(), &trust).unwrap();
 
