@@ -65,7 +65,7 @@ async fn other_cells_block_only_in_a_column_that_is_used() {
 #[tokio::test]
 async fn a_drawings_text_is_not_taken_for_a_name() {
     let (_portal, anna) = PortalGateway::with_anna().await;
-    let name = "<text:p>Ida Berg</text:p>";
+    let name = "<text:p>Berg</text:p>";
     for (drawing, status, text) in [
         ("<draw:text-box><text:p>Draft</text:p></draw:text-box>", 422, "In column C"),
         ("<draw:image><text:p/></draw:image>", 200, "Send 3 letters"),
