@@ -60,7 +60,7 @@ pub(super) async fn send(
         let result = send_missing(&api, &key, &headers, request, seed_and_time, &mut sent_mails).await;
         result.map_err(|problem| problem.with_sent_mails(ids_of(&sent_mails)))
     };
-    run_idempotently(&api.gateway, &key.owner, &headers, &digest, work).await
+    run_idempotently(&api.gateway, &key, &headers, &digest, work).await
 }
 
 /// Checks and then sends the mails that are not among `sent_mails`, and adds them there.

@@ -37,7 +37,7 @@ use super::MAX_BATCH_RECIPIENTS;
 use super::error_response::{Code, Problem};
 use super::request_digest::RequestDigest;
 use crate::delivery::gateway::Gateway;
-use crate::model::{AddressOrDomain, Mail, MailObject};
+use crate::model::{AddressOrDomain, ApiKey, KeyPurpose, Mail, MailObject};
 use crate::storage::store::idempotent_requests::StoredRequest;
 
 /// A gateway that has not renewed a request's lease for this long is presumed dead.
@@ -159,7 +159,7 @@ enum RequestState {
 /// Runs `work`, or replays the response to an earlier identical request with the same key.
 pub(super) async fn run_idempotently(
     gateway: &Gateway,
-    owner: &AddressOrDomain,
+    api_key: &ApiKey,
     headers: &HeaderMap,
     request_digest: &RequestDigest,
     work: impl AsyncFnOnce(Attempt) -> Result<ApiResponse, Problem>,
@@ -170,7 +170,7 @@ pub(super) async fn run_idempotently(
         OsRng.fill_bytes(&mut seed);
         return Ok(work(first_attempt(StoredRandomSeedAndTime { seed, time: now })).await?.into_response());
     };
-    let stored_key = database_key(owner, key)?;
+    let (owner, stored_key) = (&api_key.owner, database_key(api_key, key)?);
     let attempt = match Box::pin(lease_or_replay(gateway, owner, &stored_key, request_digest, now)).await? {
         RequestState::Leased(attempt) => attempt,
         RequestState::Completed(response) => {
@@ -206,15 +206,15 @@ pub(super) async fn run_idempotently(
 /// Names the mails of the request's key in a refusal that precedes [`run_idempotently`].
 pub(super) async fn with_earlier_mails(
     gateway: &Gateway,
-    owner: &AddressOrDomain,
+    api_key: &ApiKey,
     headers: &HeaderMap,
     refusal: Problem,
 ) -> Result<Problem, Problem> {
-    let Some(Ok(stored_key)) = headers.get(KEY_HEADER).map(|key| database_key(owner, key)) else {
+    let Some(Ok(stored_key)) = headers.get(KEY_HEADER).map(|key| database_key(api_key, key)) else {
         return Ok(refusal);
     };
     let Some(stored) = gateway.store.idempotent_request(&stored_key).await? else { return Ok(refusal) };
-    Ok(refusal.with_sent_mails(sent_ids(gateway, owner, &stored_key, &stored).await?))
+    Ok(refusal.with_sent_mails(sent_ids(gateway, &api_key.owner, &stored_key, &stored).await?))
 }
 
 const fn first_attempt(seed_and_time: StoredRandomSeedAndTime) -> Attempt {
@@ -256,11 +256,14 @@ async fn sent_ids(
     })
 }
 
-/// The request's key in the database. An owner's API keys share their idempotency keys, so that a program may change
-/// its API key between retries.
-fn database_key(owner: &AddressOrDomain, key: &HeaderValue) -> Result<String, Problem> {
+/// The request's key in the database. An owner's API keys for one purpose share their idempotency keys, so that a
+/// program may change its API key between retries.
+fn database_key(api_key: &ApiKey, key: &HeaderValue) -> Result<String, Problem> {
+    // No header has a line break, so a key that sends can't name the request of one that receives.
+    let (owner, purpose) =
+        (&api_key.owner, if api_key.purpose == KeyPurpose::Receive { "receive\n" } else { "" });
     match key.to_str() {
-        Ok(key) if (1..=MAX_KEY_LENGTH).contains(&key.len()) => Ok(format!("{owner} {key}")),
+        Ok(key) if (1..=MAX_KEY_LENGTH).contains(&key.len()) => Ok(format!("{owner} {purpose}{key}")),
         _ => {
             let detail = format!(
                 "Idempotency-Key must have 1 to {MAX_KEY_LENGTH} ASCII characters; use a new UUID for each new request."

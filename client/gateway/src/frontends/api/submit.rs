@@ -104,7 +104,7 @@ pub(super) async fn hand_in(
             submitting.await.map_err(|problem| problem.with_sent_mails(ids_of(&earlier_copies)))?;
         created_response(&mail, repetition)
     };
-    run_idempotently(&api.gateway, &key.owner, &headers, &digest, work).await
+    run_idempotently(&api.gateway, &key, &headers, &digest, work).await
 }
 
 fn created_response(mail: &Mail, repetition: Option<Repetition>) -> Result<ApiResponse, Problem> {

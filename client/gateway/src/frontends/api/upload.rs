@@ -48,7 +48,7 @@ pub(super) async fn receive(
     match Box::pin(receive_within_limits(api, key, headers, uri, content)).await {
         Ok(upload) => Ok(upload),
         // A limit may have been lowered since an earlier attempt.
-        Err(refusal) => Err(with_earlier_mails(&api.gateway, &key.owner, headers, refusal).await?),
+        Err(refusal) => Err(with_earlier_mails(&api.gateway, key, headers, refusal).await?),
     }
 }
 

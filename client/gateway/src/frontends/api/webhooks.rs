@@ -147,7 +147,7 @@ pub(super) async fn add(
         let location = Some(format!("/v1/webhooks/{}", endpoint.id));
         ApiResponse::new(StatusCode::CREATED, location, &Webhook::new(&endpoint, Some(secret.to_string())))
     };
-    run_idempotently(&api.gateway, &key.owner, &headers, &digest, work).await
+    run_idempotently(&api.gateway, &key, &headers, &digest, work).await
 }
 
 /// List endpoints
@@ -248,7 +248,7 @@ pub(super) async fn roll_secret(
             .await?;
         ApiResponse::new(StatusCode::OK, None, &Webhook::new(&endpoint, Some(secret.to_string())))
     };
-    run_idempotently(gateway, &key.owner, &headers, &RequestDigest::exact(format!("roll {id}")), work).await
+    run_idempotently(gateway, &key, &headers, &RequestDigest::exact(format!("roll {id}")), work).await
 }
 
 /// Enable an endpoint again

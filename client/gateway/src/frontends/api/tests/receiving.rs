@@ -297,6 +297,25 @@ async fn a_domain_that_only_received_is_inactive_when_it_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_key_replays_only_the_requests_of_its_purpose() {
+    let firms = Firms::new().await;
+    let sending_key = firms.api.create_key("example.com").await;
+    let mut webhook_ids = Vec::new();
+    for key in [&firms.receiving_key, &sending_key, &firms.receiving_key] {
+        let authorization = format!("Bearer {key}");
+        let headers = [
+            ("authorization", authorization.as_str()),
+            ("content-type", "application/json"),
+            ("idempotency-key", "webhook"),
+        ];
+        let body = json!({"url": "https://example.com/hook"}).to_string();
+        webhook_ids.push(firms.api.request(Method::POST, "/v1/webhooks", &headers, body).await.text("id"));
+    }
+    assert_ne!(webhook_ids[0], webhook_ids[1]);
+    assert_eq!(webhook_ids[0], webhook_ids[2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_a_receiving_keys_webhook_gets_received_mail() {
     let (old_receiver, receiver) = (Receiver::new().await, Receiver::new().await);
     let mut firms =
