@@ -78,6 +78,7 @@ pub(crate) async fn complete(gateway: &Gateway, exchange: &str) -> anyhow::Resul
     let store = &gateway.store;
     store.expect_own_files().await?;
     if let Some(mail) = store.mail_by_exchange(exchange).await? {
+        store.discard_copies_of(exchange).await?;
         store.archive(&mail, gateway.config.retention_in_force(Setting::KeepReferences) > 0).await?;
         return Box::pin(evidence::reissue(gateway, &Mail { is_archived: true, ..mail })).await;
     }

@@ -174,6 +174,19 @@ impl Store {
         Ok(is_deleted)
     }
 
+    /// Discards the drafts that were copied from this mail. One that is being sent stays.
+    pub(crate) async fn discard_copies_of(&self, exchange: &str) -> anyhow::Result<()> {
+        // The original is named only in the encrypted progress.
+        let query = sqlx::query(select!(portal_drafts, "WHERE sent = 0 AND progress IS NOT NULL"));
+        for row in self.database.fetch_with_scan_timeout(query).await? {
+            let draft = self.read_draft(&row)?;
+            if draft.progress.original.as_ref().is_some_and(|original| original.exchange == exchange) {
+                self.discard_draft(&draft).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Takes or extends the right to send this revision, provided that the lease is still the one in `draft`.
     pub(crate) async fn lease_draft(&self, draft: &Draft, until: Timestamp) -> Result<bool> {
         let update =

@@ -12,8 +12,9 @@ use crate::delivery::answer::RecipientAgent;
 use crate::delivery::answer::cluster_and_smtp_calls::RecipientRequest;
 use crate::delivery::answer::sign_receipt_or_refusal::{Credentials, submit_answer};
 use crate::delivery::queue::cleanup::run_cleanup;
+use crate::delivery::received::enter_sent_mail;
 use crate::frontends::api::{keys, openapi, routes};
-use crate::model::{KeyPurpose, ReceivedMail, Stage, TimelineEventKind};
+use crate::model::{KeyPurpose, Mail, ReceivedMail, Stage, TimelineEventKind};
 use crate::testing::{address, postgres, stored_file};
 
 const CALLS: [(Method, &str); 5] = [
@@ -184,6 +185,19 @@ async fn a_second_factor_holds_against_keys_and_exports() {
     gateway.store.erase(&mail.sender).await.unwrap();
     assert_eq!(gateway.store.delivery_by_exchange(id).await.unwrap(), None);
     assert_eq!(firms.stored_files(id).await, ["evidence", "proofs"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_confirmation_holds_against_keys() {
+    let firms = Firms::new().await;
+    let mut mail = Mail { stage: Stage::Sent, ..firms.send().await };
+    // The fixture has no confirming provider, so the mail is entered again as if it had named one.
+    mail.options.confirmer = Some("second".to_owned());
+    firms.api.gateway.store.execute_sql("DELETE FROM received_mails").await;
+    enter_sent_mail(&firms.api.gateway, &mail).await.unwrap();
+    for action in ["accept", "decline"] {
+        assert_eq!(firms.answer(&mail.exchange, action).await.problem(), problem(403, "needs_recipient"));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

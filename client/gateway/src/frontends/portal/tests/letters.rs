@@ -1,7 +1,8 @@
 //! Reading one's own letter, and sending it again.
 
 use super::fixture::{ANNA, BEN, CLERK, MAX_BYTES, PortalGateway};
-use crate::model::{Outage, TimelineEventKind};
+use crate::delivery::erasure;
+use crate::model::{Outage, Stage, TimelineEventKind};
 use crate::storage::files::SpooledBuffer;
 use crate::testing::submit;
 
@@ -40,6 +41,25 @@ async fn a_letter_is_sent_again_with_everything() {
         (mail.recipient, mail.subject, mail.language, mail.options)
     });
     assert_eq!(first, second);
+}
+
+#[tokio::test]
+async fn an_erasure_discards_the_letters_copies() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let mut copies = Vec::new();
+    for _ in 0..2 {
+        let mail = portal.mail_at(&anna.send(&[], &[("notice.txt", "Notice")]).await.mail_path()).await;
+        portal.set_stage(&mail, Stage::Refused).await;
+        copies.push((anna.copy(&mail).await, mail));
+    }
+    let [(_, erased), (other_draft, _)] = &copies[..] else { unreachable!() };
+    Box::pin(erasure::erase(&portal.gateway, &erased.exchange)).await.unwrap();
+    let drafts = portal.gateway.store.drafts_of(&erased.sender).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(drafts.iter().map(|draft| draft.id.as_str())),
+        [&other_draft["/drafts/".len()..]]
+    );
+    assert_eq!(portal.stored_draft_files(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
