@@ -122,7 +122,9 @@ function isAbove(painted: Element, element: Element): boolean {
   const isAtomic = (one: Element): boolean => isFloat(one) || getComputedStyle(one).display.startsWith("inline-");
   // Blocks extend under a float, and so do the rectangles of an inline element around them.
   const isBesideFloat = ancestorsOf(element).some((one) => isFloat(one) && !one.contains(painted));
-  const isBlock = [painted, ...painted.querySelectorAll("*")].some((one) => !isInline(one) && !isFloat(one));
+  const isBlock = [painted, ...painted.querySelectorAll("*")].some(
+    (one) => (!isInline(one) && !isFloat(one)) || getComputedStyle(one, "::after").display === "block",
+  );
   const isLayered = ancestorsOf(painted).some((one) => isAtomic(one) && !one.contains(element));
   return !isBesideFloat || !isBlock || isLayered || painted.localName === "img";
 }

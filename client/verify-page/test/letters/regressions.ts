@@ -44,6 +44,8 @@ export const HOSTILE_REGRESSIONS = [
   // WebKit: a line that grows into a float below it.
   `${DROPPED_FLOAT}<sub><sub><sub>w6`,
   `${DROPPED_FLOAT}<span style='font-size:32px'></span>w6`,
+  // WebKit: an inline element has a rectangle for the block that ends its floats, but does not paint it.
+  `<h1 style='float:left'>${"\u200b".repeat(6000)}w1</h1><mark><img alt='w2 w3' src=cid:missing style='float:left'>`,
   // Firefox: a space that hangs past the end of a line.
   "<pre style='font-size:32px'><table cellpadding=0 cellspacing=0><td><td rowspan=2 bgcolor=#00f>w10xxx" +
     "<tr><td colspan=3><img alt='w11xxxxxxxxxxxx w12xxxxxx' dir=rtl>",
