@@ -300,7 +300,10 @@ for (const [button, open] of Object.entries({ "Close the mail": openLetter, "Sig
     context.after(() => browser.close());
     const page = await open(browser);
     await shows(page, "Garage rent");
+    // The request that clears the cache is a navigation without content, which Chromium reports as aborted.
+    const cleared = page.waitForEvent("requestfailed", (request) => request.url().includes("clear"));
     await press(page, button);
+    await cleared;
     await page.waitForURL(/leave|sign-in/, { waitUntil: "networkidle" });
     await page.goBack({ waitUntil: "commit" });
     assert.doesNotMatch(await page.innerText("body"), /Garage rent/);
