@@ -68,7 +68,7 @@ async fn opening_verifies_against_every_proof() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_summary_says_that_the_opening_proves_the_content() {
     let posted = PostedMail::new().await;
-    posted.write("proof", &posted.proof(Verdict::Expired).to_bytes());
+    posted.write("proof", posted.proof(Verdict::Expired).to_bytes());
     posted.write("opening", &posted.opening);
     let proved = posted.fairpost("verify --opening opening proof").expect(0);
     assert_has(&proved, &["passed: the sender's opening has", "shown by the sender's opening"]);

@@ -18,7 +18,7 @@ pub(super) fn check_start(config: &Config, earlier_findings: &[Finding]) -> Vec<
     };
     // A missing key or CA would be reported a second time.
     let lacks_keys = earlier_findings.iter().any(|finding| {
-        finding.level == Severity::Failure && ["keys", "authority"].contains(&&*finding.check)
+        finding.level == Severity::Failure && ["keys", "authority"].contains(&finding.check)
     });
     let results = [
         config.api.as_ref().map_or(Ok(()), Webhooks::check_settings),
