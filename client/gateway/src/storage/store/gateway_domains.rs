@@ -4,7 +4,7 @@
 //!
 //! Each gateway records its domains at its start, at a reload and periodically. It also records which of the other
 //! known domains it lacks. A domain is *removed* if its newest record says that it is lacking, and no gateway has
-//! served it within [`RECORD_LIFETIME`]. A gateway replaces its own records, so a single one removes a domain at once.
+//! served it within `RECORD_LIFETIME`. A gateway replaces its own records, so a single one removes a domain at once.
 //!
 //! A domain without records is new, or was removed before schema 21. Only a gateway that has no records either can't
 //! know that, and takes its configuration for granted: it may have served the domain with an earlier release.
