@@ -29,7 +29,10 @@ impl MimeWalker<'_> {
         is_shown: bool,
         context: Context,
     ) -> io::Result<()> {
-        let inner_context = if is_shown { self.enter_container(&part, context) } else { None };
+        // In an alternative that is not displayed, its files are still listed, and so scanned for malware.
+        let is_opened =
+            is_shown || context.mode == DisplayMode::OtherAlternative && part.role == AttachmentRole::Inline;
+        let inner_context = if is_opened { self.enter_container(&part, context) } else { None };
         let content = if inner_context.is_some() {
             part.decoded()?
         } else {
@@ -47,7 +50,7 @@ impl MimeWalker<'_> {
         self.add_download(part, context)?;
         match (inner_context, message) {
             (Some(inner_context), Some(message)) => {
-                self.structure.body_blocks.push(BodyBlock::Forwarded(heading));
+                self.structure.body_blocks.extend(is_shown.then_some(BodyBlock::Forwarded(heading)));
                 self.visit_entity(&message, &content, inner_context)?;
             }
             (Some(_), None) => self.record_omission(OmittedContent::Wrapper),
