@@ -17,9 +17,9 @@ pub(super) fn check_start(config: &Config, earlier_findings: &[Finding]) -> Vec<
         Customers::check_settings(config, StorageCipher::open(&config.keys, &config.recovery)?, &clusters)
     };
     // A missing key or CA would be reported a second time.
-    let lacks_keys = earlier_findings.iter().any(|finding| {
-        finding.level == Severity::Failure && ["keys", "authority"].contains(&finding.check)
-    });
+    let lacks_keys = earlier_findings
+        .iter()
+        .any(|finding| finding.level == Severity::Failure && ["keys", "authority"].contains(&finding.check));
     let results = [
         config.api.as_ref().map_or(Ok(()), Webhooks::check_settings),
         recipient_keys::configured_urls(&config.cards).map(drop),
