@@ -128,11 +128,6 @@ class Runs:
         found.verify(anchors, vector["address"], vector["at"])
         vector.says(key_id=found.key_id)
 
-    def counts_later(self, vector) -> bool:
-        """Whether a chain that feature level 1 rejects is valid under the newest rules, which the example uses."""
-        newer = [other for other in self.load("chain/chains_2.json") if other["valid"]]
-        return any(all(other[name] == vector[name] for name in ("chain", "anchors", "address", "at")) for other in newer)
-
     def anchors(self, vector):
         chain.parse_anchor(vector.data("certificate"))
 
@@ -219,8 +214,7 @@ def vectors(folder: Path) -> int:
                 accepted, why = None, f"its {error} is read as something else"
             except (Refused, sealed.Garbage) as refused:
                 accepted, why = False, f"refused: {refused}"
-            expected = vector["valid"] or (name == "chain/chains.json" and runs.counts_later(vector))
-            if accepted != expected:
+            if accepted != vector["valid"]:
                 expected = vector.fields.get("error", "accepted")
                 wrong.append(f"{name}: {vector['name']}: {why}; expected: {expected}")
             counts[name] += 1
@@ -238,7 +232,6 @@ RULES = {
     "certificate.json": ("certificate", "certificate-of-quorum"),
     "entry.json": ("entry", "entry"),
     "epoch.json": ("starts", "epoch-starts"),
-    "era.json": ("start", "era-start"),
     "escrow.json": ("escrow", "escrow"),
     "evidence.json": ("nro", "nro"),
     "genesis.json": ("genesis", "genesis"),

@@ -17,7 +17,7 @@ use prost::Message;
 
 use crate::config::Config;
 use crate::keys::KeyShareFile;
-use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, MailIdFile};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 use crate::signing;
 use crate::signing::misbehavior::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
 use crate::signing::store::{
@@ -353,9 +353,6 @@ fn file_parsers_survive_fuzzing() {
         file_target("share-file", "share.toml", move |path| KeyShareFile::open(path, &view, &name))
             .seed(fs::read(&path).unwrap())
             .memory(160, 512 << 10),
-        file_target("claims", "claims", MailIdFile::open)
-            .seed(MailIdFile::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
-            .places(&["claimed exchanges"]),
         file_target("node-json", "node.json", move |path| {
             DataDir::open(path.parent().unwrap(), &identity).map(drop)
         })
@@ -421,7 +418,6 @@ fn grpc_message_decoders_survive_fuzzing() {
         ),
         message_target("grpc-handed-over", &v1::HandOverResponse { share: Some(share.clone()) }),
         message_target("grpc-newest", &v1::GetNewestResponse { newest: digest() }),
-        message_target("grpc-heal", &v1::HealRequest { era: 1, call: digest(), start: digest() }),
         message_target("grpc-compare", &v1::CompareEntriesRequest { heads: vec![digest(); 3] }),
         message_target("grpc-shares", &v1::GetSharesRequest { exchanges: vec![digest(); 3] }),
         message_target("grpc-shared", &v1::GetSharesResponse { shares: vec![share; 3] }),

@@ -21,6 +21,7 @@ pub mod keys;
 pub mod ledger;
 pub mod members;
 pub mod messages;
+mod migrate;
 pub mod reconfiguration;
 pub mod recovery;
 mod released_names;

@@ -18,21 +18,20 @@ use crate::api::signature_replication::SignatureReplicationService;
 use crate::config::RaftLogConfig;
 use crate::consensus::clock_skew::CannotLeadReason;
 use crate::consensus::sequencer::{self, QueuePermit, SequencerHandle};
-use crate::consensus::{LogError, LogRetention, RaftHandle};
+use crate::consensus::{LogRetention, RaftHandle};
 use crate::coordinator::{RequestCoordinator, VerifiedRequest};
 use crate::disk_space::DiskSpaceHandle;
 use crate::history_replication::HistoryReplicator;
 use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::ledger::{LedgerPosition, RecordedMailOutcome};
+use crate::members::PeerRpcClient;
 use crate::members::auth::Authenticator;
-use crate::members::{LogResetStatus, PeerRpcClient};
 use crate::messages::QuorumCertificateBundle;
 use crate::reconfiguration::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
 use crate::reconfiguration::sign_next_config::{
     self, ConfigSignatureShare, NextConfigSigner, SignatureRequester,
 };
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
-use crate::recovery::raft_log_reset::LogResetHandle;
 use crate::signing::signature_replication::ReplicationHandle;
 use crate::signing::{self, SigningHandle};
 use crate::store::{self, Ledger, LowDiskWritePolicy, PastEpochStore, StoredVerdictRecord};
@@ -130,22 +129,6 @@ impl LogHeaderLookup {
     /// The released name of [`Self::compare_with_members`].
     pub async fn show(self, own_index: u16, peers: Arc<dyn PeerRpcClient>) {
         self.compare_with_members(own_index, peers).await;
-    }
-}
-
-impl LogResetHandle {
-    /// The released name of [`Self::current_era`].
-    pub fn running(&self) -> u32 {
-        self.current_era()
-    }
-
-    /// The released name of [`Self::exchange_status`].
-    pub async fn answer(
-        &self,
-        from: u16,
-        status: LogResetStatus,
-    ) -> Result<Option<LogResetStatus>, LogError> {
-        self.exchange_status(from, status).await
     }
 }
 

@@ -33,11 +33,13 @@ use crate::config::Config;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::key_ceremony::install_key_files::complete;
-use crate::recovery::{evidence_retention, log_fork, raft_log_reset};
+use crate::migrate::Migration;
+use crate::recovery::{evidence_retention, log_fork, log_stall};
 use crate::signing::{self, signature_replication};
 use crate::telemetry::{self, Lifecycle};
 use crate::{consensus, disk_space, history_replication, state_machine, store};
 pub use error::Error;
+pub(crate) use identity_files::load_trust;
 use shared_resources::SharedServerResources;
 use supervisor::Supervisor;
 
@@ -101,6 +103,7 @@ async fn serve(
     let mut telemetry_tasks = JoinSet::new();
     telemetry_tasks.spawn(telemetry_server.run());
 
+    let migration = Migration::prepare(&config).await?;
     let ceremony_files = CeremonyFilePaths::new(&config);
     if ceremony_files.is_due(&config)
         && !crate::reconfiguration::epoch_files::EpochFilePaths::new(&config.data).is_retired()
@@ -114,6 +117,7 @@ async fn serve(
     }
     complete(&config, &ceremony_files)?;
     let shared = SharedServerResources::open(config, systemd, telemetry_handle, started_at).await?;
+    Box::pin(migration.run(&shared.history, &shared.memory)).await?;
     match Box::pin(Supervisor::new(shared).run(stop)).await {
         // A read has found damage before the scrub did. The database can be set aside only during a start.
         Err(error) if store::damage::take_is_new() => {
@@ -131,7 +135,7 @@ fn describe_metrics() {
     state_machine::describe();
     evidence_retention::describe();
     log_fork::describe();
-    raft_log_reset::describe();
+    log_stall::describe();
     history_replication::metrics::describe();
     crate::ledger::metrics::describe();
     signing::metrics::describe();

@@ -13,9 +13,8 @@ use bytes::Bytes;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, ForwardResponse};
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, Entry};
+use fairpost_proto::log_entry::Entry;
 use fairpost_proto::upgrade;
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
@@ -34,7 +33,7 @@ use crate::consensus::state_machine_trait::{
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::stages::Stage;
-use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition, UnverifiedSnapshotMetadata};
+use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition};
 use crate::members::PeerRpcClient;
 use crate::store::{self, Ledger, SnapshotRecord};
 
@@ -50,7 +49,6 @@ pub struct LedgerStateMachine {
     highest_conflict: Arc<AtomicU64>,
     log_throttle: Arc<LogThrottle<&'static str>>,
     snapshot_end_policy: Option<SnapshotEndIndexPolicy>,
-    agreed_position: Option<UnverifiedSnapshotMetadata>,
     partial_snapshot: PartialSnapshot,
     clock: fn() -> Timestamp,
 }
@@ -67,7 +65,6 @@ impl LedgerStateMachine {
             highest_conflict,
             log_throttle,
             snapshot_end_policy: None,
-            agreed_position: None,
             partial_snapshot,
             clock: clock::now,
         }
@@ -82,12 +79,6 @@ impl LedgerStateMachine {
     /// Sets the policy that decides where outgoing snapshots end.
     pub fn ending(self, policy: SnapshotEndIndexPolicy) -> Self {
         Self { snapshot_end_policy: Some(policy), ..self }
-    }
-
-    /// Sets a ledger position on which a quorum has already agreed. A snapshot that ends there needs no other members
-    /// to confirm its position.
-    pub fn agreeing(self, agreed_position: Option<UnverifiedSnapshotMetadata>) -> Self {
-        Self { agreed_position, ..self }
     }
 
     /// The highest sequence at which a conflict with the local ledger was seen: an applied entry named another history
@@ -135,12 +126,6 @@ impl LedgerStateMachine {
         index: u64,
     ) -> Result<Result<ledger::AppliedEntry, usize>, Error> {
         let entry = match Entry::parse(proposal) {
-            Ok(entry) if self.ledger.level(&self.view) == FeatureLevel::FIRST && has_revocation(&entry) => {
-                // Servers that know only level 1 cannot parse a revocation, so all must ignore this entry.
-                throttled!(self.log_throttle, "unparsable" => warn, index,
-                    "ignoring an entry that requires a higher feature level (cluster version)");
-                return Ok(Err(entry.commands.len()));
-            }
             Ok(entry) => entry,
             Err(error) => {
                 throttled!(
@@ -266,7 +251,6 @@ impl SnapshotStager for LedgerStateMachine {
                 peers: &*self.peers,
                 log_throttle: &self.log_throttle,
                 partial_snapshot: &self.partial_snapshot,
-                agreed_position: self.agreed_position.as_ref(),
                 now: (self.clock)(),
             };
             let restored_ledger = snapshot_import::import(&options, applied, records).await;
@@ -301,10 +285,6 @@ fn require_known_level(outcome: &CommandOutcome) -> Result<(), Error> {
         return Err(Error::new("raising the cluster's feature level (cluster version)", unknown.to_string()));
     }
     Ok(())
-}
-
-fn has_revocation(entry: &Entry) -> bool {
-    entry.commands.iter().any(|command| matches!(command, Command::Revoke(_)))
 }
 
 /// An error of the store or of the sink while a snapshot is read.

@@ -373,16 +373,6 @@ groups:
           description: "The share's epoch has ended. Every remaining share of that epoch is still a part of the cluster's key."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostsharenoterased"
 
-      - alert: FairpostNewEra
-        # A starting server reports era 0 until it has opened its databases, which the inner range bridges.
-        expr: max by (job) (fairpost_era) > min_over_time(max by (job) (max_over_time(fairpost_era[15m]))[1h:15s])
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.job }} stalled, and has reset its Raft log"
-          description: "The cluster made no progress although a quorum was available. It has reset its Raft log and started era {{ $value }}."
-          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnewera"
-
       - alert: FairpostSnapshotFork
         expr: sum by (job, instance) (increase(fairpost_snapshot_forks_total[1h])) > 0
         labels:

@@ -76,15 +76,6 @@ pub enum Error {
         leader: String,
         problem: String,
     },
-    /// The leader runs an older version that cannot transfer leadership to a chosen member.
-    #[error(
-        "{leader} runs a version that can't transfer leadership to a specific member, and is still the leader; run \
-         `fairpostctl member step-down` without --to"
-    )]
-    NoChoice {
-        /// The current leader.
-        leader: String,
-    },
     /// A call to the member failed.
     #[error("{name}: {problem}")]
     Call {
@@ -193,7 +184,6 @@ pub async fn step_down(
         Some(to) => {
             let request = TransferLeadRequest { successor: to.to_owned(), rest_millis: step_down_millis };
             let response = admin.transfer_lead(request).await.map_err(|status| match status.code() {
-                Code::Unimplemented => Error::NoChoice { leader: old_leader.clone() },
                 Code::FailedPrecondition => {
                     Error::NotTaken { leader: old_leader.clone(), problem: status.message().to_owned() }
                 }

@@ -119,7 +119,6 @@ async fn call_with_timeout<T>(
 ) -> Result<T, String> {
     match member_timeout(member, cluster.patience, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Err("its version has no scrub".into()),
         Ok(Err(status)) => Err(explain(&status)),
         Err(_) => Err(format!("no answer within {:?}", cluster.patience)),
     }

@@ -128,7 +128,7 @@ pub async fn make(
     if let Some(cluster) = &targets.cluster {
         let view = cluster.view();
         let probes = probe(cluster).await?;
-        archive.add_json("status.json", &status::Report::of_cluster(&cluster.trust, &probes, &[], now))?;
+        archive.add_json("status.json", &status::Report::of_cluster(&cluster.trust, &probes, now))?;
         archive
             .add_json("certificates.json", &cert::ExpiryReport::new(view, &probes, now, Duration::ZERO))?;
         let blames = misbehavior::ask(cluster, None).await?;

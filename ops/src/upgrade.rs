@@ -5,6 +5,9 @@
 //! A level may be raised once every server supports it. A server that does not would decide differently from the
 //! others, and stop. A permanently lost server is excluded by name.
 //!
+//! A change fixes the next view's level when it is proposed, so it would undo a raise. Therefore no level is raised, or
+//! reported as raised, while a member has begun or signed a change.
+//!
 //! A level counts as active once `f + 1` members report it. Otherwise a Byzantine member could make the operators rely
 //! on a level's protections without having them.
 
@@ -44,6 +47,16 @@ pub enum Error {
     )]
     Silent {
         /// The members that did not answer.
+        members: Vec<String>,
+    },
+    /// A reconfiguration is under way.
+    #[error(
+        "{} reported a reconfiguration, whose new configuration may not have the new feature level: finish or cancel \
+         it, and then run this again",
+        members.join(", ")
+    )]
+    Changing {
+        /// The members that have begun or signed it.
         members: Vec<String>,
     },
     /// A name to be excluded is not that of a member.
@@ -101,11 +114,14 @@ pub struct MemberVersion {
     pub level: Option<u16>,
     /// Why it did not answer.
     pub error: Option<String>,
+    /// Whether it has begun or signed a change, or has left the view's epoch.
+    #[serde(skip)]
+    is_changing: bool,
 }
 
-/// Converts a reported feature level. Servers that predate levels report 0, which means the first.
+/// Converts a reported feature level.
 fn reported_level(reported: u32) -> u16 {
-    u16::try_from(reported).unwrap_or(u16::MAX).max(FeatureLevel::FIRST.get())
+    u16::try_from(reported).unwrap_or(u16::MAX)
 }
 
 impl Report {
@@ -118,23 +134,40 @@ impl Report {
         let responses = cluster
             .call_all(async |mut client| {
                 let status = client.get_node_status(GetNodeStatusRequest {}).await?.into_inner();
-                Ok((status.version, reported_level(status.newest_level), reported_level(status.level)))
+                let is_changing = status.pending_change.is_some()
+                    || status.next_epoch.is_some()
+                    || status.epoch > cluster.view().epoch();
+                Ok((
+                    status.version,
+                    reported_level(status.newest_level),
+                    reported_level(status.level),
+                    is_changing,
+                ))
             })
             .await?;
         Ok(Self::new(cluster.view(), responses))
     }
 
-    /// Builds the report from each server's version, highest supported level (`known`) and active level.
-    fn new(view: &View, responses: Vec<MemberResponse<(String, u16, u16)>>) -> Self {
+    /// Builds the report from each server's version, highest supported level (`known`), active level, and
+    /// `is_changing`.
+    fn new(view: &View, responses: Vec<MemberResponse<(String, u16, u16, bool)>>) -> Self {
         let members = responses.into_iter().map(|(name, response)| match response {
-            Ok((version, max_supported, level)) => MemberVersion {
+            Ok((version, max_supported, level, is_changing)) => MemberVersion {
                 name,
                 version: Some(version),
                 known: Some(max_supported),
                 level: Some(level),
                 error: None,
+                is_changing,
             },
-            Err(error) => MemberVersion { name, version: None, known: None, level: None, error: Some(error) },
+            Err(error) => MemberVersion {
+                name,
+                version: None,
+                known: None,
+                level: None,
+                error: Some(error),
+                is_changing: false,
+            },
         });
         let members: Vec<MemberVersion> = members.collect();
         let levels: Vec<u16> = members.iter().filter_map(|member| member.level).collect();
@@ -147,7 +180,7 @@ impl Report {
     ///
     /// # Errors
     ///
-    /// If there is no higher level, or another member did not answer.
+    /// If there is no higher level, or another member did not answer or is in a reconfiguration.
     pub fn next(&self, without: &[String]) -> Result<FeatureLevel, Error> {
         let is_member = |name: &String| self.members.iter().any(|member| member.name == *name);
         if let Some(name) = without.iter().find(|name| !is_member(name)) {
@@ -164,7 +197,18 @@ impl Report {
             .known
             .map(|max_supported| max_supported.min(FeatureLevel::NEWEST.get()))
             .filter(|max_supported| *max_supported > level);
-        next.and_then(FeatureLevel::new).ok_or(Error::Nothing { level })
+        let next = next.and_then(FeatureLevel::new).ok_or(Error::Nothing { level })?;
+        self.check_no_change(without).map(|()| next)
+    }
+
+    /// # Errors
+    ///
+    /// If a member other than those in `without` is in a reconfiguration.
+    pub fn check_no_change(&self, without: &[String]) -> Result<(), Error> {
+        let changing =
+            self.members.iter().filter(|member| member.is_changing && !without.contains(&member.name));
+        let members: Vec<String> = changing.map(|member| member.name.clone()).collect();
+        if members.is_empty() { Ok(()) } else { Err(Error::Changing { members }) }
     }
 
     /// Formats the report as text.
@@ -266,7 +310,8 @@ mod tests {
     fn report(levels: [Option<(u16, u16)>; 4]) -> Report {
         let trust = trust("demo");
         let responses = (1..).zip(levels).map(|(number, levels)| {
-            let answer = levels.map(|(max_supported, level)| ("0.2.0".to_owned(), max_supported, level));
+            let answer =
+                levels.map(|(max_supported, level)| ("0.2.0".to_owned(), max_supported, level, false));
             (format!("n{number}"), answer.ok_or_else(|| "it is away".to_owned()))
         });
         Report::new(trust.view(), responses.collect())
@@ -278,7 +323,7 @@ mod tests {
         assert_eq!(report([new; 4]).next(&[]).unwrap(), FeatureLevel::NEWEST);
         assert!(report([new; 4]).table().contains("All servers support feature level 5"));
         let with_0_7 = report([new, Some((4, 1)), new, new]);
-        assert_eq!(with_0_7.next(&[]).unwrap(), FeatureLevel::FOURTH);
+        assert_eq!(with_0_7.next(&[]).unwrap().get(), 4);
         assert!(matches!(report([new, new, old, new]).next(&[]), Err(Error::Nothing { level: 1 })));
         assert!(matches!(report([Some((2, 2)); 4]).next(&[]), Err(Error::Nothing { level: 2 })));
 
@@ -288,6 +333,16 @@ mod tests {
         assert!(matches!(one_down.next(&["n9".into()]), Err(Error::NoMember { .. })));
         // A newer program may know levels that this one does not.
         assert_eq!(report([Some((7, 1)); 4]).next(&[]).unwrap(), FeatureLevel::NEWEST);
+    }
+
+    #[test]
+    fn no_level_is_raised_during_a_change() {
+        let mut changing = report([Some((5, 4)); 4]);
+        changing.members[1].is_changing = true;
+        assert!(matches!(changing.next(&[]), Err(Error::Changing { members }) if members == ["n2"]));
+        assert!(changing.table().contains("n2 reported a reconfiguration"));
+        // One Byzantine member cannot block the upgrade for ever.
+        assert_eq!(changing.next(&["n2".into()]).unwrap(), FeatureLevel::NEWEST);
     }
 
     #[test]
@@ -313,7 +368,7 @@ mod tests {
     #[test]
     fn the_level_is_never_below_the_signed_view() {
         let (trust, _) = dealt("demo", |config| config.parameters.feature_level = 5);
-        let lone_answer = ("n1".to_owned(), Ok(("0.8.0".to_owned(), 5, 1)));
+        let lone_answer = ("n1".to_owned(), Ok(("0.8.0".to_owned(), 5, 1, false)));
         assert_eq!(Report::new(trust.view(), vec![lone_answer]).level, Some(5));
     }
 

@@ -7,17 +7,7 @@ use prost::Message as _;
 
 /// The calls that were added to a service after its first release. Programs that implement it may lack them.
 const OPTIONAL_CALLS: [(&str, &[&str]); 6] = [
-    (
-        "Admin",
-        &[
-            "acknowledge_alarm",
-            "list_revocations",
-            "raise_level",
-            "revoke_certificate",
-            "set_log_filter",
-            "transfer_lead",
-        ],
-    ),
+    ("Admin", &["acknowledge_alarm", "raise_level", "revoke_certificate", "set_log_filter", "transfer_lead"]),
     ("Consensus", &["held_snapshot", "pre_vote", "take_lead"]),
     ("Epochs", &["get_closing", "list_exchange_ids"]),
     ("Exchange", &["confirm_posting"]),

@@ -19,8 +19,8 @@ pub use self::cluster::{
     proposal_approval, reinstatement, revocation, server_identity_file, trust, upgrade,
 };
 pub use self::consensus::{
-    election_vote, evidence_log_leaf, leader_suspicion, leader_transfer, log_entry, misconduct,
-    raft_log_reset, vote, voting_round,
+    election_vote, evidence_log_leaf, leader_suspicion, leader_transfer, log_entry, misconduct, vote,
+    voting_round,
 };
 pub use self::crypto::{
     cert_chain, cose, key_encryption, mail_sealing, merkle, threshold_signing, tls_key_binding,
@@ -38,6 +38,6 @@ pub use self::{
     key_ceremony as ceremony, key_encryption as lock, key_share_escrow as escrow,
     leader_suspicion as suspicion, leader_transfer as transfer, log_entry as entry, mail_sealing as sealed,
     proof_of_posting as posting, proposal_approval as approval, public_key_file as card,
-    raft_log_reset as era, sealed_mail_header as letter, server_identity_file as node_card,
-    threshold_signing as threshold, tls_key_binding as binding, voting_round as round,
+    sealed_mail_header as letter, server_identity_file as node_card, threshold_signing as threshold,
+    tls_key_binding as binding, voting_round as round,
 };

@@ -2,7 +2,7 @@
 //! `adversary [--seed S] [--minutes M]`.
 //!
 //! Like the fault tests, it needs root on Linux (docs/internals/testing.md). It prints its seed first, and stops at the
-//! first violation. `FAIRPOST_ADVERSARY_LEVEL` selects a feature level below the highest.
+//! first violation.
 
 use std::env;
 use std::process::Command;
@@ -13,7 +13,6 @@ use fairpost_tests::{chaos, fault_injection};
 
 const SEED_VARIABLE: &str = "FAIRPOST_ADVERSARY_SEED";
 const MINUTES_VARIABLE: &str = "FAIRPOST_ADVERSARY_MINUTES";
-const LEVEL_VARIABLE: &str = "FAIRPOST_ADVERSARY_LEVEL";
 const FINAL_CHECKS_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn parse_number(text: &str, name: &str) -> anyhow::Result<u64> {
@@ -25,12 +24,9 @@ fn main() -> anyhow::Result<()> {
     if let (Ok(seed), Ok(minutes)) = (env::var(SEED_VARIABLE), env::var(MINUTES_VARIABLE)) {
         let duration = Duration::from_secs(60 * parse_number(&minutes, MINUTES_VARIABLE)?);
         let seed = parse_number(&seed, SEED_VARIABLE)?;
-        let level =
-            env::var(LEVEL_VARIABLE).ok().map(|text| text.parse()).transpose().context(LEVEL_VARIABLE)?;
         fault_injection::sandboxed("adversary", duration + FINAL_CHECKS_TIMEOUT, async {
-            let counts = Box::pin(chaos::run(seed, duration, level))
-                .await
-                .with_context(|| format!("--seed {seed}"))?;
+            let counts =
+                Box::pin(chaos::run(seed, duration)).await.with_context(|| format!("--seed {seed}"))?;
             println!("the invariants hold: {counts}");
             Ok(())
         });

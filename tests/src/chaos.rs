@@ -8,8 +8,8 @@
 //! including the rogue. Every few rounds all faults are healed, the rogue falls silent, and the
 //! [invariants](crate::invariants) are checked for all exchanges since the last check.
 //!
-//! From level 5 on, the members never reset their log, so an attack on it may stop it until a reconfiguration. Such an
-//! attack ([`LastAttack`]) therefore comes only after a check, and the test then goes on with a new cluster.
+//! An attack on the log may stop it until a reconfiguration. Such an attack ([`LastAttack`]) therefore comes only after
+//! a check, and the test then goes on with a new cluster.
 //!
 //! The seed determines the attacks, faults and requests, but not their timing.
 
@@ -47,7 +47,6 @@ const HONEST_NODES: usize = 3;
 const ROUNDS_PER_CHECK: usize = 6;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(12);
-const LAST_LEVEL_WITH_RESETS: u16 = 4;
 /// The skew of clusters whose rogue is replaced, because a reconfiguration waits for two skews.
 const SHORT_SKEW_MILLIS: u64 = 5_000;
 
@@ -72,7 +71,7 @@ pub enum Attack {
     ForkedLog,
 }
 
-const ATTACKS: [Attack; 10] = [
+const ATTACKS: [Attack; 7] = [
     Attack::Silence,
     Attack::Shares,
     Attack::Votes,
@@ -80,9 +79,6 @@ const ATTACKS: [Attack; 10] = [
     Attack::HigherTerm,
     Attack::Forgeries,
     Attack::Denials,
-    Attack::ForkedLog,
-    Attack::ForkedLog,
-    Attack::ForkedLog,
 ];
 
 /// The fault that an honest node suffers in one round.
@@ -141,21 +137,15 @@ struct ChaosTest {
     stats: ChaosStats,
 }
 
-/// Runs the test for at least `length`, and ends with a check of the invariants. Call it inside a sandbox. `level` is
-/// that of [`Settings`].
+/// Runs the test for at least `length`, and ends with a check of the invariants. Call it inside a sandbox.
 ///
 /// # Errors
 ///
 /// Lists the violations. The rounds since the last check are logged on standard output.
-pub async fn run(seed: u64, length: Duration, level: Option<u16>) -> anyhow::Result<ChaosStats> {
+pub async fn run(seed: u64, length: Duration) -> anyhow::Result<ChaosStats> {
     let network = Network::start(HONEST_NODES, seed).await?;
-    let mut settings = Settings { nodes: HONEST_NODES + 1, level, ..Settings::default() };
-    let mut attacks = ATTACKS.to_vec();
-    let resets_log = level.is_some_and(|level| level <= LAST_LEVEL_WITH_RESETS);
-    if !resets_log {
-        attacks.retain(|attack| *attack != Attack::ForkedLog);
-        settings.skew_millis = SHORT_SKEW_MILLIS;
-    }
+    let settings =
+        Settings { nodes: HONEST_NODES + 1, skew_millis: SHORT_SKEW_MILLIS, ..Settings::default() };
     let testbed = Box::pin(start_cluster(settings)).await?;
     let random = ChaCha8Rng::seed_from_u64(seed);
     let mut test =
@@ -163,22 +153,18 @@ pub async fn run(seed: u64, length: Duration, level: Option<u16>) -> anyhow::Res
     let started_at = Instant::now();
     loop {
         for _ in 0..ROUNDS_PER_CHECK {
-            let attack = *attacks.choose(&mut test.random).unwrap_or(&Attack::Silence);
+            let attack = *ATTACKS.choose(&mut test.random).unwrap_or(&Attack::Silence);
             Box::pin(test.run_round(attack)).await?;
         }
         Box::pin(test.heal_and_check()).await.with_context(|| format!("after {:?}", started_at.elapsed()))?;
-        if !resets_log {
-            Box::pin(test.run_last_attack())
-                .await
-                .with_context(|| format!("after {:?}", started_at.elapsed()))?;
-        }
+        Box::pin(test.run_last_attack())
+            .await
+            .with_context(|| format!("after {:?}", started_at.elapsed()))?;
         println!("{:?}: {}", started_at.elapsed(), test.stats);
         if started_at.elapsed() >= length {
             return Ok(test.stats);
         }
-        if !resets_log {
-            test.testbed = Box::pin(start_cluster(settings)).await?;
-        }
+        test.testbed = Box::pin(start_cluster(settings)).await?;
     }
 }
 

@@ -88,8 +88,10 @@ pub struct Settings {
     pub longest_lifetime_seconds: u64,
     /// How long signed evidence is retained.
     pub retention_seconds: u64,
-    /// The cluster's level; `None` means the highest.
+    /// A lower feature level, which only a release's `fairpostctl` can set.
     pub level: Option<u16>,
+    /// Turns direct rounds off, which only a debug build can do.
+    pub is_log_only: bool,
     /// Raises the election timeout to 3 to 5 s, because a leader on a busy machine may be silent for a second. For
     /// tests that check whether something else causes a leader change.
     pub slow_elections: bool,
@@ -107,16 +109,17 @@ impl Default for Settings {
             longest_lifetime_seconds: 90 * day,
             retention_seconds: 913 * day,
             level: None,
+            is_log_only: false,
             slow_elections: false,
         }
     }
 }
 
 impl Settings {
-    /// The last level at which only the log decides mails. For tests of how the log itself recovers, which a direct
-    /// round could otherwise overtake.
+    /// Only the log decides mails. For tests of how the log itself recovers, which a direct round could otherwise
+    /// overtake.
     pub fn log_only() -> Self {
-        Self { level: Some(4), ..Self::default() }
+        Self { is_log_only: true, ..Self::default() }
     }
 }
 
@@ -169,6 +172,7 @@ pub struct Cluster {
     folder: TempDir,
     /// Reserves the cluster's port range, so that no other test takes the port of a stopped node.
     _ports: TcpListener,
+    is_log_only: bool,
 }
 
 impl Cluster {
@@ -236,7 +240,8 @@ impl Cluster {
             has_own_disk: false,
         });
         let nodes = nodes.collect();
-        let mut cluster = Self { trust, nodes, operator, folder, _ports: ports };
+        let mut cluster =
+            Self { trust, nodes, operator, folder, _ports: ports, is_log_only: settings.is_log_only };
         if settings.slow_elections {
             let raft = "\n[raft]\nelection_min_millis = 3000\nelection_max_millis = 5000\n";
             (0..settings.nodes).try_for_each(|node| cluster.append_config(node, raft))?;
@@ -260,15 +265,17 @@ impl Cluster {
 
     /// Starts a node's process without waiting for it to be ready.
     pub fn launch(&mut self, index: usize) -> anyhow::Result<()> {
+        let log_only = self.is_log_only.then_some(("FAIRPOST_TEST_LOG_ONLY", "1"));
         let node = self.node(index)?;
         ensure!(node.process.is_none(), "{} is already running", node.name);
         let log = File::options().create(true).append(true).open(&node.log)?;
         let mut command_line = node.wrapper.iter().cloned().chain([node.program.clone().into()]);
-        // Only a server with a disk of its own can fill it. The oldest release does not know the setting.
-        let has_no_reserve = !node.has_own_disk && node.program == binary("fairpostd");
+        // Only a server with a disk of its own can fill it.
+        let has_no_reserve = !node.has_own_disk;
         let process = Command::new(command_line.next().unwrap_or_default())
             .args(command_line)
             .envs(has_no_reserve.then_some(("FAIRPOSTD_DISK__RESERVE_BYTES", "0")))
+            .envs(log_only)
             .args(["run", "--config"])
             .arg(&node.config)
             .envs(node.environment.iter().map(|(name, value)| (name, value)))

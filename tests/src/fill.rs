@@ -142,7 +142,7 @@ async fn fill_all(cluster: &Path, options: FillOptions, with_tokens: bool) -> an
         }
         for witness in &witnesses {
             witness.vote(trust.view(), &members, &blocks).await?;
-            witness.store.prune_unlogged_mails(&ledger, trust.view()).await?;
+            witness.store.prune_unlogged_mails(&ledger).await?;
         }
     }
     // A running server does this continuously.

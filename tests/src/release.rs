@@ -8,22 +8,12 @@ use anyhow::ensure;
 
 use crate::{Cluster, CommandOutput, Settings, binary, ctl, eventually, run};
 
-/// The commit of version 0.1.0.
-pub const OLDEST: &str = "8b220a6";
-/// The commit of version 0.1.0-2, which runs one process per epoch.
-pub const RELEASED_WITH_EPOCHS: &str = "2a01ecd";
 /// The commit of version 0.2.0, which knows no confirmations.
 pub const BEFORE_CONFIRMATIONS: &str = "a84b2e0";
-/// The commit of version 0.3.0, which knows no operator IDs.
-pub const BEFORE_OPERATOR_IDS: &str = "704580e";
-/// The commit of version 0.4.0, which knows no reinstatements.
-pub const BEFORE_REINSTATEMENTS: &str = "822a0e8";
 /// The commit of version 0.5.0, whose gateway has no journal.
 pub const BEFORE_JOURNAL: &str = "61fdaeb";
 /// The commit of version 0.6.0, whose servers report no overdue log position.
 pub const BEFORE_OVERDUE_POSITIONS: &str = "6b4504e";
-/// The commit of version 0.7.0, which knows no feature level 5 and no direct rounds.
-pub const BEFORE_DIRECT_ROUNDS: &str = "a4cced0";
 /// The commit of the latest release.
 pub const LATEST: &str = "2d6803a";
 

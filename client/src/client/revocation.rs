@@ -42,7 +42,6 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Identity`] if it has no certificate; a [retryable](Error::is_retryable) one if too few members answer.
-    /// Servers before version 0.2.0 don't support this call.
     pub async fn revocation(&self, identity: &Identity) -> Result<Option<CertificateRevocation>, Error> {
         self.revocation_of(identity.chain()?).await
     }
@@ -54,10 +53,7 @@ impl Client {
             // The only call that needs neither an identity nor a mail.
             let mut server = RevocationsClient::new(channel);
             let empty_request = GetRevokedRequest::default();
-            match timeout(self.options.attempt, server.get_revoked(empty_request)).await {
-                Ok(Err(status)) => status.code() == tonic::Code::Unimplemented,
-                response => response.is_ok(),
-            }
+            matches!(timeout(self.options.attempt, server.get_revoked(empty_request)).await, Ok(Ok(_)))
         };
         let channels: Vec<_> =
             self.pinned_to_latest_view().node_list.nodes.iter().map(|node| node.channel.clone()).collect();

@@ -1,7 +1,7 @@
 //! Normalizes mail addresses to the canonical form that is signed.
 //!
-//! Terms name addresses with domains in lower case and ASCII only ([`Address`]), and level 1 compares them byte by
-//! byte. Domains are case-insensitive (RFC 5321 §2.4), and an internationalized domain has an ASCII form (RFC 5891):
+//! Terms name addresses with domains in lower case and ASCII only ([`Address`]).
+//! Domains are case-insensitive (RFC 5321 §2.4), and an internationalized domain has an ASCII form (RFC 5891):
 //! both are converted. The local part stays as it is, because only the domain's own server knows whether its case
 //! matters.
 

@@ -124,8 +124,7 @@ pub fn init(folder: &Path, name: &str, now: Timestamp) -> Result<Vec<u8>, Error>
 }
 
 /// Like [`init`], with name constraints (RFC 5280 §4.2.1.10): servers and verifiers trust its certificates only for
-/// addresses at these domains. A leading dot matches all subdomains. An empty list means no constraints. Clusters trust
-/// a name-constrained CA only from level 2 on.
+/// addresses at these domains. A leading dot matches all subdomains. An empty list means no constraints.
 pub fn init_for_domains(
     folder: &Path,
     name: &str,

@@ -14,7 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairpost_proto::armor;
 
-pub(crate) use asn1::{addresses, is_signed_with_rsa};
+pub(crate) use asn1::addresses;
 use file_type_detection::FileContents;
 pub use file_type_detection::UnexpectedContent;
 pub use summary::CertificateSummary;

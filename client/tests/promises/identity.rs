@@ -257,10 +257,9 @@ fn a_certificate_from_an_rsa_ca_is_accepted() {
     let certificate = issue(&issuing_ca, &anna.request_csr().unwrap());
     for file in [certificate.clone(), [certificate, der(&issuing_ca)].concat()] {
         anna.certify(&read_bundle(&file), None, now).unwrap();
-        // Clusters at level 1 don't support RSA.
         let cluster = cluster_trusting(&issuing_ca);
         for standing in [anna.standing(None, now), anna.standing(Some(&cluster), now)] {
-            assert!(standing.problem.is_none() && standing.refused_at_level_1.is_some(), "{standing:?}");
+            assert!(standing.problem.is_none(), "{standing:?}");
         }
     }
 }
@@ -338,9 +337,9 @@ fn a_different_letter_case_in_a_certificate_is_explained() {
     let mut same_local_part = identity("Anna.Muster@example.org");
     same_local_part.certify(&certify(&same_local_part, "Anna.Muster@Example.org"), None, now).unwrap();
     assert_eq!(same_local_part.address().as_str(), "Anna.Muster@example.org");
-    assert!(same_local_part.standing(None, now).refused_at_level_1.is_some());
+    assert!(same_local_part.standing(None, now).problem.is_none());
 
-    // The identity adopts the certificate's spelling, so that clusters at level 1 accept it too.
+    // The identity adopts the certificate's spelling.
     let mut anna = identity("Anna.Muster@example.org");
     let lower_case = certify(&anna, "anna.muster@example.org");
     assert!(anna.install(&pem(&[&lower_case.certificates()[0]]), now).is_err());

@@ -41,7 +41,7 @@ test("agrees on the vectors of trust", async () => {
   }
 });
 
-for (const release of readdirSync(`${ROOT}tests/released`).filter((name) => name !== "README.md")) {
+for (const release of readdirSync(`${ROOT}tests/released`).filter((name) => /^[0-9a-f]+$/.test(name))) {
   test(`agrees on the proofs released with ${release}`, async () => {
     const people = `tests/released/${release}/people`;
     const trust = file(`${people}/${readdirSync(ROOT + people).find((name) => name.endsWith(".trust")) ?? "*.trust"}`);

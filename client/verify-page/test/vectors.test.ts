@@ -68,13 +68,6 @@ function lock(one: Vector): Read {
   return "file_key" in one.fields ? { file_key: key } : {};
 }
 
-/** Judges use the newest rules, so a vector of level 1 yields to the same input at level 2. */
-function unlessIn(file: string, fields: string[]): (one: Vector) => boolean {
-  const input = (one: Vector): string => JSON.stringify(fields.map((field) => one.fields[field]));
-  const newer = new Set(vectors(file).map(input));
-  return (one) => !newer.has(input(one));
-}
-
 const CBOR_READERS: Record<string, (reader: Reader) => string | Bytes> = {
   uint: (reader) => String(reader.u64()),
   bytes: (reader) => reader.bytes(),
@@ -94,9 +87,9 @@ run(
   // A proof has no signed integers of free value.
   (one) => one.text("read") !== "int",
 );
-run("chain/chains", chain, unlessIn("chain/chains_2", ["chain", "anchors", "address", "at"]));
+run("chain/chains", chain);
 run("chain/chains_2", chain);
-run("chain/anchors", anchor, unlessIn("chain/anchors_2", ["certificate"]));
+run("chain/anchors", anchor);
 run("chain/anchors_2", anchor);
 run("lock/lock", lock);
 run("lock/tlock", lock);

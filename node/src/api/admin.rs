@@ -7,11 +7,10 @@ use fairpost_api::v1::admin_server::Admin;
 use fairpost_api::v1::{
     AcknowledgeAlarmRequest, AcknowledgeAlarmResponse, Blames, ClearBlameRequest, ClearBlameResponse,
     CloseShareRequest, CloseShareResponse, Drained, GetBlamesRequest, GetMetricsRequest,
-    GetNodeStatusRequest, GetRefusalsRequest, ListRevocationsRequest, ListRevocationsResponse, LogFilter,
-    Metrics, NodeStatus, OpenShareRequest, OpenShareResponse, RaiseLevelRequest, RaiseLevelResponse,
-    Refusals, ReloadTlsRequest, ReloadTlsResponse, RevokeCertificateRequest, RevokeCertificateResponse,
-    SetDrainedRequest, SetLogFilterRequest, StepDownRequest, StepDownResponse, TransferLeadRequest,
-    TransferLeadResponse,
+    GetNodeStatusRequest, GetRefusalsRequest, LogFilter, Metrics, NodeStatus, OpenShareRequest,
+    OpenShareResponse, RaiseLevelRequest, RaiseLevelResponse, Refusals, ReloadTlsRequest, ReloadTlsResponse,
+    RevokeCertificateRequest, RevokeCertificateResponse, SetDrainedRequest, SetLogFilterRequest,
+    StepDownRequest, StepDownResponse, TransferLeadRequest, TransferLeadResponse,
 };
 use fairpost_proto::ids::Timestamp;
 use tokio::sync::Mutex;
@@ -204,15 +203,6 @@ impl Admin for AdminService {
         let confirmations = self.own.hand_over.acknowledge_revocation(certificate);
         revocation::spread_until_confirmed(&self.own.contact, approved_revocation, confirmations).await;
         Ok(Response::new(RevokeCertificateResponse {}))
-    }
-
-    async fn list_revocations(
-        &self,
-        request: Request<ListRevocationsRequest>,
-    ) -> GrpcResult<ListRevocationsResponse> {
-        self.gate.reader(&request, Reads::PersonalData)?;
-        let revocations = revocation::list(&self.own.contact).map_err(error::internal)?;
-        Ok(Response::new(ListRevocationsResponse { revocations }))
     }
 
     async fn raise_level(&self, request: Request<RaiseLevelRequest>) -> GrpcResult<RaiseLevelResponse> {

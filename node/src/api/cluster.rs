@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fairpost_api::v1::cluster_server::Cluster;
 use fairpost_api::v1::{GetNodeRequest, GetNodeResponse, GetTrustRequest, GetTrustResponse};
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::trust::Trust;
 use tokio::sync::watch;
 use tonic::{Request, Response};
@@ -30,7 +31,12 @@ impl Cluster for ClusterService {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: self.trust.borrow().cluster().as_bytes().to_vec(),
             server_time_millis: clock::now().millis(),
-            level: self.engines.newest().map_or(0, |engine| engine.member.level().get().into()),
+            level: self
+                .engines
+                .newest()
+                .map_or(FeatureLevel::OLDEST, |engine| engine.member.level())
+                .get()
+                .into(),
         }))
     }
 }

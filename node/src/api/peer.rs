@@ -33,15 +33,15 @@ use crate::consensus::{MAX_SUSPICIONS, PeerLogComparison, PeerLogPosition, seque
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::trace_spans::{self, TARGET, step};
 use crate::ledger::{EpochResponsibleForMail, RecordedMailOutcome, voting_round};
+use crate::members::VoteReceiver;
 use crate::members::wire_format::{
     self, MAX_ENTRIES_FROM_DISK, MAX_HEADERS_PER_CALL, check_count, encode_vote, parse_acknowledgement,
     parse_bundle, parse_vote,
 };
-use crate::members::{LogResetStatus, VoteReceiver};
 use crate::messages::ReceivedVote;
 use crate::messages::quorum_certificate::OWN;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
-use crate::recovery::raft_log_reset;
+use crate::recovery::log_stall::StallMonitor;
 use crate::signing::direct_rounds::CallError;
 use crate::signing::{self, SigningHandle};
 use crate::store::{self, VerifiedThresholdSignature};
@@ -63,8 +63,7 @@ pub struct PeerService {
     pub contact: RequestCoordinator,
     /// Compares signed entry headers with the local log.
     pub heads: LogHeaderLookup,
-    /// Takes part in the vote on resetting the Raft log.
-    pub healing: raft_log_reset::LogResetHandle,
+    pub stall_monitor: StallMonitor,
     pub calls: Arc<ConcurrencyLimit<u16>>,
     /// Open streams end when this becomes true.
     pub halted: watch::Receiver<bool>,
@@ -296,20 +295,11 @@ impl Peer for PeerService {
         Ok(Response::new(CompareEntriesResponse { heads }))
     }
 
-    /// Exchanges votes on resetting the Raft log: `call` is a member's signed vote, and `start` announces a new era.
+    /// Answers a stalled member's probe.
     async fn heal(&self, request: Request<HealRequest>) -> GrpcResult<HealResponse> {
-        let (member, _permit) = self.admit_member(&request)?;
-        let HealRequest { era, call, start } = request.into_inner();
-        let local_status = self.healing.exchange_status(member, LogResetStatus { era, call, start }).await;
-        let unhealthy = || {
-            Status::unavailable(
-                "this server has not passed a recent health check, so it does not take part in the vote on resetting \
-                 the Raft log",
-            )
-        };
-        let LogResetStatus { era, call, start } =
-            local_status.map_err(error::internal)?.ok_or_else(unhealthy)?;
-        Ok(Response::new(HealResponse { era, call, start }))
+        let _permit = self.admit_member(&request)?;
+        let unhealthy = || Status::unavailable("this server has not passed a recent health check");
+        self.stall_monitor.answer_probe().then(|| Response::new(HealResponse {})).ok_or_else(unhealthy)
     }
 
     /// Stores a member's bundle of quorum certificate and evidence, and returns this server's signature share for it.

@@ -9,10 +9,9 @@ use std::time::Duration;
 use fairpost_api::v1::epochs_server::Epochs;
 use fairpost_api::v1::{
     BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
-    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetClosingRequest, GetClosingResponse,
-    GetNextCardRequest, GetNextCardResponse, ListExchangeIdsRequest, ListExchangeIdsResponse,
-    OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
-    ReshareResponse,
+    EndEpochResponse, GetClosingRequest, GetClosingResponse, GetNextCardRequest, GetNextCardResponse,
+    ListExchangeIdsRequest, ListExchangeIdsResponse, OpenOldShareRequest, OpenOldShareResponse,
+    PrepareEpochRequest, PrepareEpochResponse, ReshareRequest, ReshareResponse,
 };
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp};
@@ -35,8 +34,7 @@ use crate::reconfiguration::epoch_files::ClusterSignedConfig;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::reconfiguration::joining::{self, JoiningServer};
 use crate::reconfiguration::next_epoch::StateKeptAcrossEpochs;
-use crate::reconfiguration::sign_next_config::SignatureRequester;
-use crate::reconfiguration::{fetch_previous_epoch_votes, sign_next_config};
+use crate::reconfiguration::sign_next_config::{self, SignatureRequester};
 
 const EPOCH_NOT_BEGUN_MESSAGE: &str = "this server's epoch (cluster configuration) has not begun yet";
 const OTHER_BRANCH_MESSAGE: &str = "this cluster configuration does not continue the server's own, because a disaster \
@@ -145,10 +143,8 @@ async fn in_background<T: Send + 'static>(
 impl Epochs for ReconfigurationService {
     async fn get_next_card(&self, request: Request<GetNextCardRequest>) -> GrpcResult<GetNextCardResponse> {
         let driver = self.driver_for_operator(&request)?;
-        let card = run_blocking(move || {
-            driver.successor.card(driver.level()).map_err(|error| wrong_epoch_error(&error))
-        })
-        .await?;
+        let card =
+            run_blocking(move || driver.successor.card().map_err(|error| wrong_epoch_error(&error))).await?;
         Ok(Response::new(GetNextCardResponse { card }))
     }
 
@@ -163,10 +159,8 @@ impl Epochs for ReconfigurationService {
         let change = ApprovedChange::parse(&change).map_err(|error| malformed("change", &error))?;
         let will_run_epoch = if let Some(engine) = self.engine_ended_by(&change) {
             let driver = Arc::clone(&engine.member);
-            run_blocking(move || {
-                driver.successor.prepare(&change, driver.level()).map_err(|error| wrong_epoch_error(&error))
-            })
-            .await?
+            run_blocking(move || driver.successor.prepare(&change).map_err(|error| wrong_epoch_error(&error)))
+                .await?
         } else if let Some(pending_epoch) = pending_epoch.filter(|_| self.engines.newest().is_none()) {
             if change.change().epoch() - 1 > self.history.trust().view().epoch() {
                 self.history.refresh_trust().await;
@@ -188,7 +182,7 @@ impl Epochs for ReconfigurationService {
             let is_too_late = joining::change_of(&driver.successor.config) == Some(change)
                 || driver.ending.cancel(change).map_err(|error| wrong_epoch_error(&error))?;
             if !is_too_late {
-                driver.successor.cancel(change, driver.level()).map_err(|error| wrong_epoch_error(&error))?;
+                driver.successor.cancel(change).map_err(|error| wrong_epoch_error(&error))?;
             }
             Ok(is_too_late)
         });
@@ -323,27 +317,6 @@ impl Epochs for ReconfigurationService {
             None => {}
         }
         Ok(Response::new(BeginEpochResponse {}))
-    }
-
-    /// Returns a chunk of this member's claims: the list of mails that it voted on, or may still vote on, in an epoch.
-    async fn get_claims(&self, request: Request<GetClaimsRequest>) -> GrpcResult<GetClaimsResponse> {
-        let GetClaimsRequest { epoch, offset } = *request.get_ref();
-        let newest_trust = self.history.trust();
-        let next_view = epoch.checked_add(1).and_then(|next_epoch| newest_trust.view_of(next_epoch));
-        Authenticator::new(next_view.unwrap_or(newest_trust.view())).member(&request)?;
-        let claims = self.engines.all().iter().find_map(|engine| engine.member.claims(epoch));
-        let claims = claims.ok_or_else(|| {
-            wrong_epoch_error(
-                &"this server has no list of the mails that it voted on, or may still vote on, in the \
-                requested epoch",
-            )
-        })?;
-        let size = claims.size();
-        let chunk = run_blocking(move || {
-            claims.piece(offset, fetch_previous_epoch_votes::PIECE).map_err(error::internal)
-        })
-        .await?;
-        Ok(Response::new(GetClaimsResponse { size, piece: chunk }))
     }
 
     async fn get_closing(&self, request: Request<GetClosingRequest>) -> GrpcResult<GetClosingResponse> {

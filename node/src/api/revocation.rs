@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::cert_chain::key_digests;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::{self, ApprovedRevocation};
@@ -15,7 +14,7 @@ use tracing::debug;
 use super::coordinator::RequestCoordinator;
 use super::error;
 use crate::ledger::MailOutcomeLookup as _;
-use crate::store::{self, Ledger};
+use crate::store::Ledger;
 
 /// How long to wait before a revocation is resubmitted.
 const RESUBMIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -38,12 +37,6 @@ pub(super) async fn revoke(
             `fairpostctl authority remove`";
         return Err(error::precondition("not_taken", message.into(), &[]));
     }
-    if ledger.level(view) == FeatureLevel::FIRST {
-        let message = "the cluster is at feature level 1, which does not support revocation: raise it with \
-            `fairpostctl upgrade \
-             finish`";
-        return Err(error::precondition("not_raised", message.into(), &[]));
-    }
     check_scope(ledger, &approved_revocation)?;
     let (command, certificate) = (Command::Revoke(revocation_bytes.clone()), revocation.certificate);
     let without_log = async {
@@ -65,7 +58,8 @@ pub(super) async fn revoke(
     Ok(certificate)
 }
 
-/// Waits for a quorum's `confirmations` of a revocation that is in force here. A leader may have kept it from the others.
+/// Waits for a quorum's `confirmations` of a revocation that is in force here. A leader may have kept it from the
+/// others.
 pub(super) async fn spread_until_confirmed(
     contact: &RequestCoordinator,
     revocation_bytes: Vec<u8>,
@@ -98,22 +92,6 @@ async fn order(contact: &RequestCoordinator, command: &Command, certificate: &Di
         }
     }
     Ok(())
-}
-
-/// This epoch's revocations, in their original encoding: the ledger's, and at level 5 those that it lacks.
-pub(super) fn list(contact: &RequestCoordinator) -> Result<Vec<Vec<u8>>, store::Error> {
-    let (ledger, in_force) = (&contact.ledger, contact.ledger.tenure().revocations());
-    let mut unlogged_revocations = Vec::new();
-    for certificate in in_force.kept().iter().filter(|_| contact.direct_rounds.is_enabled()) {
-        if !ledger.is_revoked(certificate)? {
-            unlogged_revocations.extend(in_force.durable(certificate).map(Vec::from));
-        }
-    }
-    // The ledger is read last, since it may gain a revocation meanwhile.
-    let mut revocations = ledger.revocations()?;
-    unlogged_revocations.retain(|revocation| !revocations.contains(revocation));
-    revocations.extend(unlogged_revocations);
-    Ok(revocations)
 }
 
 /// Fails if the requested revocation should cover the certificate's key, but cannot: the ledger records only one

@@ -53,7 +53,7 @@ use super::mail_requests::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::shutdown::wait_for_shutdown;
-use crate::ledger::{DecidedMailRecord, EpochHandoverStage, EpochResponsibleForMail};
+use crate::ledger::{DecidedMailRecord, EpochResponsibleForMail};
 use crate::store::VerifiedThresholdSignature;
 
 /// The keepalive interval, at which "undecided" is repeated.
@@ -280,7 +280,7 @@ async fn wait_for_verdict(
 /// Waits until the exchange has passed to the next epoch, whose verdict this engine would never learn.
 async fn wait_for_handover(contact: &RequestCoordinator, verified_request: &VerifiedRequest) {
     let tenure = contact.ledger.tenure();
-    tenure.reached(EpochHandoverStage::is_final).await;
+    tenure.frozen().await;
     if tenure.owner_of(verified_request.nro.bytes()) == EpochResponsibleForMail::This {
         pending().await
     }

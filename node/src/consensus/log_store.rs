@@ -12,11 +12,9 @@
 //! | `lost` | while a lost ledger is being restored: the last entry that this server had |
 //! | `forgotten` | present if this log replaced one that was lost |
 //! | `had` | the last entry before the log was truncated or purged beyond its end, as for a snapshot |
-//! | `era` | the start of the current era, after a log reset ([`log_id_encoding`](super::log_id_encoding)) |
-//! | `next era` | the start of the next era, until the server restarts for it |
-//! | `eras in vain` | the number of log resets since the cluster last made progress |
+//! | `era`, `next era`, `eras in vain` | unused; earlier releases wrote them for a log reset |
 //! | `back` | the plan for truncating a fork ([`crate::recovery::log_fork`]) |
-//! | `truncation restart` | at level 5: when this server last restarted by itself to truncate a fork |
+//! | `truncation restart` | when this server last restarted by itself to truncate a fork |
 //!
 //! The headers of entries truncated from a fork move to the column `cut`. Entries and values are encoded as in
 //! [`codec`](super::codec).
@@ -36,7 +34,6 @@
 //! - The log has no gaps, and a damaged entry is an error that stops the server ([`LogStore::entries`]; test
 //!   `a_damaged_or_missing_entry_is_an_error`).
 
-mod reset;
 mod stand_in;
 mod truncation;
 
@@ -125,6 +122,11 @@ impl fmt::Debug for LogStore {
 }
 
 impl LogStore {
+    /// Whether an earlier release has stopped between planning a reset of this log and completing it.
+    pub(crate) fn has_planned_reset(database: &Database) -> Result<bool, crate::store::Error> {
+        Ok(database.get(META, "next era")?.is_some())
+    }
+
     pub const COLUMNS: &'static [ColumnFamilySpec] = &[ENTRIES, TRUNCATED_HEADERS, META];
 
     /// Opens the log in `db`. `writer` must be that database's writer.

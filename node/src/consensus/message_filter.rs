@@ -18,8 +18,8 @@
 //! These rules need only the message. Others need local state:
 //!
 //! - the term in a vote request or a response is at most [`AHEAD`] above this server's, so terms cannot be exhausted;
-//! - at level 5, the log grows at most `MAX_BYTES_AFTER_CHECKPOINT` beyond the checkpoint, since nothing after that can
-//!   be purged (test `entries_far_beyond_the_checkpoint_are_refused`);
+//! - unless `f` is 0, the log grows at most `MAX_BYTES_AFTER_CHECKPOINT` beyond the checkpoint, since nothing after
+//!   that can be purged (test `entries_far_beyond_the_checkpoint_are_refused`);
 //! - a response acknowledges only entries that were sent, and reports no conflict before the first entry, because
 //!   openraft would overflow;
 //! - a follower that has lost an acknowledged entry is no longer counted (`follower_acks`);
@@ -63,7 +63,7 @@ pub const MAX_NUMBER: u64 = 1 << 62;
 /// twelve days to get that far.
 pub const AHEAD: u64 = 1 << 20;
 
-/// How much of the log may follow the checkpoint at level 5, where no reset ends a log that makes no progress.
+/// How much of the log may follow the checkpoint, since only a reconfiguration ends a log that makes no progress.
 pub(crate) const MAX_BYTES_AFTER_CHECKPOINT: u64 = 1 << 30;
 
 /// The rule that a message breaks.

@@ -207,10 +207,7 @@ impl SequencerTask {
     /// rest.
     fn reject_moved_mails(&self, mut calls: Vec<QueuedCommandBatch>) -> Vec<QueuedCommandBatch> {
         let tenure = self.options.ledger.tenure();
-        let has_moved = |command: &Command| {
-            matches!(command, Command::Party(party_command)
-                if tenure.rejects(&party_command.nro))
-        };
+        let has_moved = |command: &Command| matches!(command, Command::Party(_)) && tenure.has_stopped();
         for rejected_call in calls.extract_if(.., |call| call.commands.iter().any(has_moved)) {
             let _ = rejected_call.reply.send(Err(Error::NextEpoch));
         }

@@ -88,22 +88,16 @@ fn round_of(opening: &NewRoundJustification) -> Option<VotingRound> {
 }
 
 /// Verifies everything about a command that does not depend on the ledger's contents.
-pub(super) fn verify(
-    level: FeatureLevel,
-    view: &View,
-    command: &Command,
-    now: Timestamp,
-) -> Result<Effect, Status> {
+pub(super) fn verify(view: &View, command: &Command, now: Timestamp) -> Result<Effect, Status> {
     let is_valid = command.size() <= MAX_COMMAND_BYTES
         && match command {
             Command::Party(client_command) => {
-                check_evidence(level, view, client_command, now)
+                check_evidence(view, client_command, now)
                     .map_err(|fault| error::evidence("command", &fault))?;
                 true
             }
-            Command::Round(opening) => opens_round(level, view, opening, slowest_clock(view, now)),
-            Command::Upgrade(_) => true,
-            Command::Revoke(_) => level > FeatureLevel::FIRST,
+            Command::Round(opening) => opens_round(view, opening, slowest_clock(view, now)),
+            Command::Upgrade(_) | Command::Revoke(_) => true,
         };
     let invalid =
         || error::bad_field("command", "invalid", "an honest leader may reject this command".into());
@@ -111,14 +105,14 @@ pub(super) fn verify(
 }
 
 /// Whether the command opens its round in any entry from time `at` on.
-fn opens_round(level: FeatureLevel, view: &View, opening: &NewRoundJustification, at: Timestamp) -> bool {
+fn opens_round(view: &View, opening: &NewRoundJustification, at: Timestamp) -> bool {
     // Bound unused evidence too: the ledger ignores it, so a Byzantine member could pad a command to fill this server's
     // quota at the leader.
     let mut evidence = Verdict::ALL.into_iter().filter_map(|verdict| opening.evidence(verdict));
     let previous_round = round_of(opening).and_then(|round| VotingRound::new(round.get() - 1));
     let (Ok(nro), Some(previous_round)) = (voting_round::nro(opening), previous_round) else { return false };
     evidence.all(|evidence| evidence.len() <= cose::MAX_BYTES)
-        && voting_round::open(level, view, &nro, previous_round, opening, at).is_ok()
+        && voting_round::open(view, &nro, previous_round, opening, at).is_ok()
 }
 
 /// The earliest time that an honest leader's clock may show.
@@ -129,7 +123,6 @@ fn slowest_clock(view: &View, now: Timestamp) -> Timestamp {
 /// Whether this node can confirm the leader's rejection of a command: it is too late or too early by the local clock,
 /// allowing for the skew, or invalid at some time within the skew. Only the ledger can confirm that it was decided.
 pub(super) fn confirms_rejection(
-    level: FeatureLevel,
     view: &View,
     result: &CommandResult,
     command: &ClientCommand,
@@ -143,20 +136,19 @@ pub(super) fn confirms_rejection(
         Kind::TooEarly => command.verdict == Verdict::Expired && now < expires.plus(grace).plus(skew),
         Kind::Invalid => [slowest_clock(view, now), now, now.plus(skew)]
             .iter()
-            .any(|at| check_evidence(level, view, command, *at).is_err()),
+            .any(|at| check_evidence(view, command, *at).is_err()),
         Kind::Decided | Kind::Void | Kind::Unspecified => false,
     }
 }
 
 /// Verifies the command's signatures, and returns its exchange.
 fn check_evidence(
-    level: FeatureLevel,
     view: &View,
     command: &ClientCommand,
     at: Timestamp,
 ) -> Result<ExchangeId, evidence::Error> {
     let (nro, evidence) = (&command.nro, command.evidence.as_deref());
-    Ok(evidence::check_at(level, view, command.verdict, nro, evidence, at)?.exchange)
+    Ok(evidence::check(view, command.verdict, nro, evidence, at)?.exchange)
 }
 
 #[cfg(test)]
@@ -176,7 +168,7 @@ mod tests {
         let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
         let confirms = |kind: Kind, request: &ClientCommand, now| {
             let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
-            confirms_rejection(FeatureLevel::NEWEST, &world.view, &result, request, after(now))
+            confirms_rejection(&world.view, &result, request, after(now))
         };
         let receipt = world.command(1, Verdict::Released);
         let in_time = LIFETIME - skew - 1;
@@ -232,7 +224,7 @@ mod tests {
                 (MemoryLedger::new(), after(random.gen_range(now - skew..=now + skew)));
             commands.shuffle(&mut random);
             for command in &commands {
-                let Ok(effect) = verify(level, view, command, after(now)) else { continue };
+                let Ok(effect) = verify(view, command, after(now)) else { continue };
                 let progress =
                     |ledger: &MemoryLedger| effect.progress(ledger.state.level(view), ledger).unwrap();
                 if progress(&ledger) != Progress::Pending {
@@ -251,7 +243,7 @@ mod tests {
                 };
                 let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
                 assert!(matches!(command, Command::Party(request)
-                        if confirms_rejection(level, view, &result, request, after(now))));
+                        if confirms_rejection(view, &result, request, after(now))));
             }
         }
         assert_eq!(recorded.len(), 3 + usize::from(view.level() < level), "every kind is recorded");
@@ -259,20 +251,19 @@ mod tests {
 
     #[test]
     fn an_upgrade_is_due_below_its_level() {
-        let (world, levels) = (TestSigners::new(), [FeatureLevel::FIRST, FeatureLevel::SECOND]);
-        let effect = verify(levels[0], &world.view, &world.upgrade(2, 3), after(60)).unwrap();
+        let (world, levels) = (TestSigners::new(), [1, 2].map(|number| FeatureLevel::new(number).unwrap()));
+        let effect = verify(&world.view, &world.upgrade(2, 3), after(60)).unwrap();
         let progress = levels.map(|level| effect.progress(level, &MemoryLedger::new()).unwrap());
         assert_eq!(progress, [Progress::Pending, Progress::Recorded]);
     }
 
     #[test]
-    fn padded_and_unsupported_commands_are_not_probed() {
+    fn padded_commands_are_not_probed() {
         let world = TestSigners::new();
-        let is_probed = |level, command| verify(level, &world.view, &command, after(60)).is_ok();
+        let is_probed = |opening| verify(&world.view, &Command::Round(opening), after(60)).is_ok();
         let mut opening = opening(&world, 2, 3, &[Verdict::Withdrawn]);
-        assert!(is_probed(FeatureLevel::NEWEST, Command::Round(opening.clone())));
+        assert!(is_probed(opening.clone()));
         opening.refusal = Some(vec![0; cose::MAX_BYTES + 1]);
-        assert!(!is_probed(FeatureLevel::NEWEST, Command::Round(opening)));
-        assert!(!is_probed(FeatureLevel::FIRST, world.revocation(&world.recipient, 3)));
+        assert!(!is_probed(opening));
     }
 }

@@ -83,7 +83,7 @@ impl LeaderDuty {
     /// `None` if the ledger can't be read, which is not the leader's fault.
     fn progress(&self) -> Option<Progress> {
         let ledger = &self.coordinator.ledger;
-        self.effect.progress(ledger.level(&self.coordinator.view), ledger).ok()
+        self.effect.progress(ledger.recorded_level(&self.coordinator.view), ledger).ok()
     }
 
     /// Whether the ledger lacks the effect, and could record it next.
@@ -122,7 +122,7 @@ impl LeaderDuty {
     pub(super) fn may_participate(&self) -> bool {
         let tenure = self.coordinator.ledger.tenure();
         let epoch_decides =
-            |nro: &[u8]| tenure.revocations().is_complete() && tenure.votes_for(nro) && !tenure.rejects(nro);
+            |nro: &[u8]| tenure.revocations().is_complete() && tenure.votes_for(nro) && !tenure.has_stopped();
         if let Effect::Verdict(exchange, _) | Effect::Round(exchange, _) = &self.effect
             && self.coordinator.has_left_log(exchange)
         {
@@ -185,7 +185,7 @@ impl RequestCoordinator {
     pub(super) fn decidable_round(&self, exchange: &ExchangeId) -> Option<VotingRound> {
         let (record, tenure, now) =
             (self.ledger.exchange(exchange).ok()??, self.ledger.tenure(), clock::now());
-        // Below level 4, honest members may disagree for ever on whether they have taken a mail over.
+        // After a disaster recovery, no honest member votes on an older mail.
         if !tenure.has_closings() && tenure.may_be_in_history(&record.nro) {
             return None;
         }

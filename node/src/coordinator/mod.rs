@@ -26,7 +26,6 @@ use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::{self, Method};
@@ -43,10 +42,10 @@ use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
 use crate::host::drain::DrainState;
 use crate::host::trace_spans::step;
-use crate::ledger::{DecidedMailRecord, EpochHandoverStage, MailOutcomeLookup as _, revoked};
+use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _, revoked};
 use crate::members::{MemberClients, error};
 use crate::recovery::log_fork::CommandResubmitter;
-use crate::recovery::raft_log_reset::UncommittedRequestCounter;
+use crate::recovery::log_stall::UncommittedRequestCounter;
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
 use crate::signing::direct_rounds::DirectRounds;
 use crate::signing::voting_rounds::{self, CommandProposer};
@@ -94,15 +93,13 @@ pub struct VerifiedRequest {
 /// Verifies the NRO and the requester of an exchange in this view. `evidence` is what came with the request, if any.
 pub fn admit(
     view: &View,
-    level: FeatureLevel,
     method: Method,
     signed_request: &[u8],
     nro: &[u8],
     evidence: Option<&[u8]>,
 ) -> Result<VerifiedRequest, Status> {
     let now = clock::now();
-    let nro =
-        evidence::check_nro_at(level, view, nro, now).map_err(|fault| error::evidence("nro", &fault))?;
+    let nro = evidence::check_nro(view, nro, now).map_err(|fault| error::evidence("nro", &fault))?;
     let request = request::check(view, method, signed_request, &nro, evidence, now)
         .map_err(|fault| error::request(&fault))?;
     let party = ClientQuotaKey::of(view, &request, &nro, now);
@@ -147,8 +144,7 @@ impl RequestCoordinator {
         evidence: Option<&[u8]>,
     ) -> Result<VerifiedRequest, Status> {
         let started = Instant::now();
-        let request =
-            admit(&self.view, self.ledger.level(&self.view), method, signed_request, nro, evidence)?;
+        let request = admit(&self.view, method, signed_request, nro, evidence)?;
         metrics::record_stage("admit", started.elapsed());
         Ok(request)
     }
@@ -160,8 +156,8 @@ impl RequestCoordinator {
         verdict: Verdict,
         evidence: Option<Vec<u8>>,
     ) -> Result<ClientCommand, Status> {
-        let (level, nro) = (self.ledger.level(&self.view), &request.nro);
-        evidence::check_evidence_at(level, &self.view, verdict, nro, evidence.as_deref(), request.now)
+        let nro = &request.nro;
+        evidence::check_evidence(&self.view, verdict, nro, evidence.as_deref(), request.now)
             .map_err(|fault| error::evidence("evidence", &fault))?;
         let revoked =
             revoked(&self.ledger, &[], verdict, nro, evidence.as_deref()).map_err(error::internal)?;
@@ -202,7 +198,6 @@ impl RequestCoordinator {
             return self.finish(&request.exchange).await;
         }
         self.space.check()?;
-        self.ledger.tenure().until_votable(&command.nro).await;
         let revocations = self.ledger.tenure().revocations();
         if !revocations.is_complete() {
             // The deadline may pass meanwhile. The wait is not the leader's fault, so no timer runs.
@@ -301,7 +296,7 @@ impl RequestCoordinator {
             if exchange.map(|exchange| self.has_verdict(exchange)).transpose()? == Some(true) {
                 return Ok(());
             }
-            if self.ledger.tenure().rejects(&client_command.nro) {
+            if self.ledger.tenure().has_stopped() {
                 return Err(error::unavailable(
                     "a reconfiguration is moving this mail to the cluster's new members: retry",
                 ));
@@ -348,13 +343,12 @@ impl RequestCoordinator {
         let nro = Signed::<Nro>::parse(&command.nro).ok();
         let revoked =
             nro.map(|nro| revoked(&self.ledger, &[], command.verdict, &nro, command.evidence.as_deref()));
-        matches!(revoked, Some(Ok(Some(_))))
-            || confirms_rejection(self.ledger.level(&self.view), &self.view, result, command, clock::now())
+        matches!(revoked, Some(Ok(Some(_)))) || confirms_rejection(&self.view, result, command, clock::now())
     }
 
     /// Verifies a command before it is probed. This checks signatures, so it blocks.
     pub(crate) fn verify_command(&self, command: &Command) -> Result<Effect, Status> {
-        command_effect::verify(self.ledger.level(&self.view), &self.view, command, clock::now())
+        command_effect::verify(&self.view, command, clock::now())
     }
 
     /// Submits a command once, and returns the leader's answer. The leader is [timed](leader_progress_probes) from the
@@ -427,7 +421,7 @@ impl RequestCoordinator {
             }
         });
         loop {
-            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, EpochHandoverStage::Frozen));
+            let frozen = self.ledger.tenure().frozen();
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, request_started_at) => token,
                 () = &mut time_late_token => continue,

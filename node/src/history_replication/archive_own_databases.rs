@@ -3,9 +3,6 @@
 //! A ledger is linked, and only its irregular and later entries are copied. So neither time nor disk space depends on
 //! its size (e2e test `a_reconfiguration_copies_no_stored_mail`).
 
-#[path = "../compat/history_replication/import_archives.rs"]
-mod compat;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{io, iter};

@@ -4,22 +4,15 @@
 
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_witness::records::{better, is_proof};
 
 use super::{Error, HistoryReplicator};
-use crate::store::{self, LegacyArchive, damage};
+use crate::store::{self, damage};
 
 impl HistoryReplicator {
     /// The verdict on this exchange, if a past epoch has one here.
     pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         let lookup_result = self.store().map(|store| store.find(&self.trust(), exchange)).transpose();
-        let mut best_record = lookup_result.inspect_err(|error| self.record_if_corrupt(error))?.flatten();
-        let archives: Vec<LegacyArchive> = self.0.legacy_archives.lock().values().cloned().collect();
-        for archive in archives {
-            if !is_proof(best_record.as_ref()) {
-                best_record = better(best_record, archive.get(exchange)?);
-            }
-        }
+        let best_record = lookup_result.inspect_err(|error| self.record_if_corrupt(error))?.flatten();
         self.improve_from_engines(exchange, best_record, true)
     }
 

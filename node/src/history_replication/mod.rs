@@ -5,7 +5,7 @@
 //! | task | file |
 //! |---|---|
 //! | ask the other members which epochs they have, and learn the newest view | `peers` |
-//! | archive this member's ledger after the handover, or copy a 0.1.0-2 archive | `archive_own_databases` |
+//! | archive this member's ledger after the handover | `archive_own_databases` |
 //! | choose a member with a more complete copy of an epoch | `fetch_plan` |
 //! | limit the time that each of them gets | `fetch_turns` |
 //! | fetch from it, and verify the data | `fetch` |
@@ -61,7 +61,7 @@ use tokio::sync::watch;
 
 use crate::host::proof_loss::ProofLoss;
 use crate::signing::unlogged_proofs::UnloggedProofs;
-use crate::store::{self, DamagedHistory, EpochImportStatus, LegacyArchive, MemoryBudget, damage};
+use crate::store::{self, DamagedHistory, EpochImportStatus, MemoryBudget, damage};
 pub use archive_own_databases::OpenDatabases;
 pub(crate) use archive_own_databases::{entry_of, record_of_leaf};
 pub use fetch_plan::{completeness, holders};
@@ -107,10 +107,6 @@ struct Inner {
     /// Held while the store is created. Requests read the store meanwhile, and must not wait for the disk.
     creation_lock: Mutex<()>,
     damaged_copies: Mutex<Vec<DamagedHistory>>,
-    /// Archives of 0.1.0-2 that are not imported yet, by their data directory.
-    legacy_archives: Mutex<BTreeMap<PathBuf, LegacyArchive>>,
-    /// The data directories of those that could not be read.
-    unreadable_archives: Mutex<BTreeSet<PathBuf>>,
     /// The epochs whose engines run here.
     engines: watch::Sender<BTreeMap<u32, Arc<OpenDatabases>>>,
     peers: watch::Sender<Vec<Peer>>,
@@ -153,8 +149,6 @@ impl HistoryReplicator {
             store: store.map(OnceLock::from).unwrap_or_default(),
             creation_lock: Mutex::default(),
             damaged_copies,
-            legacy_archives: Mutex::default(),
-            unreadable_archives: Mutex::default(),
             engines: watch::Sender::default(),
             peers: watch::Sender::default(),
             fetch_progress: Mutex::default(),
@@ -176,11 +170,16 @@ impl HistoryReplicator {
         self.0.store.get().cloned()
     }
 
+    /// The member's first data directory.
+    pub(crate) fn data_directory(&self) -> &std::path::Path {
+        &self.0.options.data
+    }
+
     fn store_path(&self) -> PathBuf {
         store::PastEpochStore::path(&self.0.options.data)
     }
 
-    fn store_or_create(&self) -> Result<store::PastEpochStore, store::Error> {
+    pub(crate) fn store_or_create(&self) -> Result<store::PastEpochStore, store::Error> {
         let _guard = self.0.creation_lock.lock();
         if let Some(store) = self.store() {
             return Ok(store);
@@ -307,7 +306,6 @@ impl HistoryReplicator {
             (_, Some(engine)) if !engine.has_ended() => HoldingState::HandingOver,
             (_, Some(engine)) if engine.has_all_voted_entries() => HoldingState::InLedger,
             _ if fetch_progress.is_some() => HoldingState::Fetching,
-            (EpochImportStatus::Unfinished, _) if self.is_in_legacy_archive(epoch) => HoldingState::InLedger,
             (EpochImportStatus::Unfinished, _) => HoldingState::Missing,
             _ => HoldingState::Partial,
         };
@@ -337,11 +335,6 @@ impl HistoryReplicator {
             erased: stored_state.erased.iter().copied().map(u32::from).collect(),
             has_log: stored_state.origin.is_some(),
         }
-    }
-
-    fn is_in_legacy_archive(&self, epoch: u32) -> bool {
-        let archives = self.0.legacy_archives.lock();
-        archives.values().flat_map(LegacyArchive::epochs).flatten().any(|(archived, _)| archived == epoch)
     }
 
     /// The epochs before this one of which a verdict may be missing here.

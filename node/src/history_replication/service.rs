@@ -145,9 +145,6 @@ impl HistoryReplicator {
         let mut peer_updates = self.0.peers.subscribe();
         let (mut copy_backoff, mut shrink_backoff) = (Backoff(BTreeMap::new()), Backoff(BTreeMap::new()));
         loop {
-            if let Err(error) = self.import_archives().await {
-                self.report_error(&error, "failed to import an archive into the history database");
-            }
             for epoch in (0..self.trust().view().epoch()).rev() {
                 self.copy_ledger_if_needed(epoch, &mut copy_backoff).await;
             }
@@ -243,9 +240,7 @@ impl HistoryReplicator {
             // Archiving a local ledger is far cheaper than fetching the epoch.
             let awaits_copy = stored_state.completeness != EpochImportStatus::Complete
                 && !schedule.archive_attempts.lock().contains(&epoch);
-            if self.engine(epoch).is_some_and(|engine| !engine.has_ended() || awaits_copy)
-                || self.is_in_legacy_archive(epoch)
-            {
+            if self.engine(epoch).is_some_and(|engine| !engine.has_ended() || awaits_copy) {
                 continue;
             }
             let holdings = Vec::from_iter(offers.iter().map(|(_, offer)| *offer));

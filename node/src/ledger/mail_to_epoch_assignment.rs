@@ -1,41 +1,30 @@
 //! Connects the witness's [`Tenure`] to the previous epoch, and lets tasks wait for its changes.
 
-#[path = "../compat/ledger/claims.rs"]
-mod claims;
-
-use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_witness::epoch::tenure::Tenure;
 pub use fairpost_witness::epoch::tenure::{
-    EpochEndTime, EpochResponsibleForMail, InheritedMailStatus, created,
+    EpochEndTime, EpochResponsibleForMail, HandoverStage, InheritedMailStatus, created,
 };
-use fairpost_witness::epoch::tenure::{HandoverStage, Tenure};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::InheritedRevocations;
-use super::mails_kept_by_old_members::MailIdFile;
-
-pub type EpochHandoverStage = HandoverStage<Arc<MailIdFile>>;
 
 /// An epoch's [`Tenure`], with what it knows of the previous epoch.
 #[derive(Debug, Default)]
 pub struct EpochTimeRange {
-    tenure: Tenure<MailIdFile>,
+    tenure: Tenure,
     stage_changed: watch::Sender<()>,
     revocations: InheritedRevocations,
-    /// Set if the previous epoch handed over by state transfer (closings) rather than by claims.
+    /// Set unless this is the first epoch, or follows a disaster recovery.
     closings: OnceLock<Weak<dyn PreviousEpochState>>,
-    /// The claims of the previous epoch's members, by their index in its view.
-    previous_claims: watch::Sender<BTreeMap<u16, Arc<MailIdFile>>>,
-    /// Whether a quorum of this epoch has enough of those claims to vote.
-    is_taken_over: watch::Sender<bool>,
 }
 
 impl Deref for EpochTimeRange {
-    type Target = Tenure<MailIdFile>;
+    type Target = Tenure;
 
     fn deref(&self) -> &Self::Target {
         &self.tenure
@@ -73,24 +62,9 @@ impl EpochTimeRange {
         self.tenure.votes_for(nro, |exchange, created| self.ownership(exchange, created))
     }
 
-    pub fn rejects(&self, nro: &[u8]) -> bool {
-        self.tenure.rejects(nro, |exchange, created| self.ownership(exchange, created))
-    }
-
-    /// Whether so many of the previous epoch's members keep this exchange that no quorum can pass it on any more.
-    pub fn is_kept_before(&self, exchange: &ExchangeId, created: Timestamp, member_count: usize) -> bool {
-        if self.has_closings() {
-            return self.ownership(exchange, created) == InheritedMailStatus::Earlier;
-        }
-        self.is_kept_by(&self.previous_claims.borrow(), member_count, exchange, created)
-    }
-
-    /// Whether this server has the claims of a quorum of the previous epoch, or has completed the state transfer.
+    /// Whether this server has completed the state transfer.
     pub fn has_taken_over(&self) -> bool {
-        if self.has_closings() {
-            return self.closings().is_some_and(|closings| closings.are_complete());
-        }
-        self.are_enough_claims(self.previous_claims.borrow().len())
+        self.closings().is_some_and(|closings| closings.are_complete())
     }
 
     /// Switches to inheriting by state transfer. Once `closings` is dropped, no older exchange gets a vote.
@@ -104,9 +78,6 @@ impl EpochTimeRange {
     }
 
     pub(crate) fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
-        if !self.has_closings() {
-            return self.status_by(&self.previous_claims.borrow(), exchange, created);
-        }
         self.closings().map_or(InheritedMailStatus::Unknown, |closings| closings.ownership(exchange, created))
     }
 
@@ -130,22 +101,26 @@ impl EpochTimeRange {
         }
     }
 
-    /// Moves to `stage`, unless the current stage is final.
-    pub fn reach(&self, stage: EpochHandoverStage) {
+    /// Moves to `stage`, unless this server has frozen.
+    pub fn reach(&self, stage: HandoverStage) {
         self.tenure.reach(stage);
         self.stage_changed.send_replace(());
     }
 
-    /// Waits until the stage satisfies `predicate`.
-    pub async fn reached(&self, predicate: impl Fn(&EpochHandoverStage) -> bool) {
-        let _ = self.stage_changed.subscribe().wait_for(|()| predicate(&self.stage())).await;
+    /// Waits until this server has stopped or frozen.
+    pub async fn stopped(&self) {
+        let _ = self.stage_changed.subscribe().wait_for(|()| self.has_stopped()).await;
+    }
+
+    /// Waits until this server has frozen.
+    pub async fn frozen(&self) {
+        let _ = self.stage_changed.subscribe().wait_for(|()| self.is_frozen()).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::mails_kept_by_old_members::tests::claims;
     use crate::testing::{CREATED, TestSigners, after};
 
     #[test]
@@ -163,9 +138,9 @@ mod tests {
         one.end(end(10, true));
         one.end(end(99, false));
         one.cancel_end();
-        two.begin(after(10), 3);
+        two.begin(after(10));
         two.end(end(20, true));
-        three.begin(after(20), 3);
+        three.begin(after(20));
         for second in 0..30 {
             let owners = [&one, &two, &three].map(|tenure| tenure.owner(after(second)));
             assert_eq!(
@@ -190,49 +165,17 @@ mod tests {
         );
     }
 
-    /// Two exchanges of the first epoch: their NROs and ids.
-    fn exchanges() -> [(Vec<u8>, ExchangeId); 2] {
-        let world = TestSigners::new();
-        [1, 2]
-            .map(|number| world.nro(number))
-            .map(|nro| (nro.bytes().to_vec(), nro.payload().terms.exchange()))
-    }
-
     #[test]
-    fn closed_servers_vote_for_their_claims_alone() {
-        let ([(claimed, id), (other, _)], tenure) = (exchanges(), EpochTimeRange::default());
+    fn a_frozen_server_never_votes_again() {
+        let (nro, tenure) = (TestSigners::new().nro(1), EpochTimeRange::default());
         tenure.end(EpochEndTime { with: after(10), is_agreed: true });
-        let state = || [&claimed, &other].map(|nro| (tenure.votes_for(nro), tenure.rejects(nro)));
-        assert_eq!(state(), [(true, false); 2]);
-        tenure.reach(EpochHandoverStage::Stopped);
-        assert_eq!(state(), [(true, true); 2]);
-        tenure.reach(EpochHandoverStage::Closing);
-        assert_eq!(state(), [(false, true); 2]);
-        tenure.reach(EpochHandoverStage::Closed(Arc::new(claims(Timestamp::EPOCH, &[id]))));
-        tenure.reach(EpochHandoverStage::Stopped);
-        assert_eq!(state(), [(true, false), (false, true)]);
-        assert_eq!(tenure.owner_of(&other), EpochResponsibleForMail::Next);
+        let state = || (tenure.votes_for(nro.bytes()), tenure.has_stopped());
+        assert_eq!(state(), (true, false));
+        tenure.reach(HandoverStage::Stopped);
+        assert_eq!(state(), (true, true));
         assert!(!tenure.votes_for(b""), "an erased NRO gets no vote");
-    }
-
-    #[test]
-    fn only_a_quorum_leaves_an_exchange() {
-        let ([(voted, id), (other, unclaimed)], tenure) = (exchanges(), EpochTimeRange::default());
-        tenure.begin(after(10), 3);
-        let votes = || [&voted, &other].map(|nro| tenure.votes_for(nro));
-        let old_claims = || (tenure.claimed_before().since, tenure.claimed_before().has(&id).unwrap());
-        // Members 0, 1 and 2 have certified the first exchange, but the Byzantine member 1 claims only the other.
-        tenure.hear(1, claims(Timestamp::EPOCH, &[unclaimed]));
-        tenure.hear(3, claims(Timestamp::EPOCH, &[]));
-        tenure.hear(3, claims(Timestamp::EPOCH, &[]));
-        assert_eq!((votes(), tenure.has_taken_over()), ([false, false], false));
-        assert_eq!(old_claims(), (after(10), false));
-        tenure.hear(0, claims(Timestamp::EPOCH, &[id]));
-        assert_eq!((votes(), tenure.has_taken_over()), ([false, false], true));
-        // The three honest members are a quorum that passes on the exchange which only member 1 claims.
-        tenure.hear(2, claims(Timestamp::EPOCH, &[id]));
-        assert_eq!(votes(), [false, true]);
-        assert_eq!(old_claims(), (Timestamp::EPOCH, true));
-        assert!(!tenure.claimed_before().has(&unclaimed).unwrap());
+        tenure.reach(HandoverStage::Frozen);
+        tenure.reach(HandoverStage::Stopped);
+        assert_eq!(state(), (false, true));
     }
 }

@@ -2,8 +2,6 @@
 
 mod inherited_revocations;
 pub mod mail_to_epoch_assignment;
-#[path = "../compat/ledger/mails_kept_by_old_members.rs"]
-pub mod mails_kept_by_old_members;
 pub mod metrics;
 
 pub use fairpost_witness::epoch::revocations::{DatedRevocation, RevocationList};
@@ -11,7 +9,6 @@ pub use fairpost_witness::ledger::*;
 
 pub use inherited_revocations::InheritedRevocations;
 pub use mail_to_epoch_assignment::{
-    EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, InheritedMailStatus,
+    EpochEndTime, EpochResponsibleForMail, EpochTimeRange, HandoverStage, InheritedMailStatus,
     PreviousEpochState, created,
 };
-pub use mails_kept_by_old_members::MailIdFile;

@@ -17,7 +17,7 @@ use fairpost_api::v1::tokens_client::TokensClient;
 use fairpost_api::v1::{
     AdvanceRequest, CommandResult, CompareEntriesRequest, ForwardRequest, GetNewestRequest,
     GetStatementRequest, GetTokensRequest, GetVotesRequest, GetVotesResponse, HandInTokensRequest,
-    HealRequest, HealResponse, ListUnloggedProofsRequest, SuspectRequest,
+    HealRequest, ListUnloggedProofsRequest, SuspectRequest,
 };
 use fairpost_api::{FOR_EPOCH, limits};
 use fairpost_proto::cluster_config::{self, View};
@@ -37,7 +37,7 @@ use tracing::debug;
 
 use super::MemberChannel;
 use super::send_queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
-use super::{CallFuture, LogResetStatus, PeerRpcClient, VoteReceiver, links, wire_format};
+use super::{CallFuture, PeerRpcClient, VoteReceiver, links, wire_format};
 use crate::host::trace_spans::RemoteSpanContext;
 use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::messages::{
@@ -452,16 +452,11 @@ impl PeerRpcClient for MemberClients {
         Box::pin(async move { responses.await.iter().filter(|response| response.committed).count() })
     }
 
-    /// Exchanges the state of a Raft log reset with `member`.
-    fn heal(&self, member: u16, status: LogResetStatus) -> CallFuture<LogResetStatus> {
+    fn probe_health(&self, member: u16) -> CallFuture<()> {
         let client = self.client_for(member, |member| &member.peer_client);
         Box::pin(async move {
-            let LogResetStatus { era, call: reset_vote, start: era_start } = status;
-            let request =
-                request_with_timeout(CALL_TIMEOUT, HealRequest { era, call: reset_vote, start: era_start });
-            let HealResponse { era, call: reset_vote, start: era_start } =
-                response_within(CALL_TIMEOUT, client?.heal(request)).await?;
-            Ok(LogResetStatus { era, call: reset_vote, start: era_start })
+            let request = request_with_timeout(CALL_TIMEOUT, HealRequest {});
+            response_within(CALL_TIMEOUT, client?.heal(request)).await.map(drop)
         })
     }
 

@@ -42,17 +42,6 @@ pub type CallFuture<T> = BoxFuture<'static, Result<T, String>>;
 
 const UNREACHABLE_MESSAGE: &str = "the member is unreachable";
 
-/// The log reset state that members exchange ([`crate::recovery::raft_log_reset`]).
-#[derive(Clone, Debug, Default)]
-pub struct LogResetStatus {
-    /// The member's current era.
-    pub era: u32,
-    /// Its signed vote for a log reset; empty if it is not voting for one.
-    pub call: Vec<u8>,
-    /// The signed announcement that started an era; may be empty.
-    pub start: Vec<u8>,
-}
-
 /// Calls to the other members, addressed by index. The default implementations behave as if none were reachable.
 pub trait PeerRpcClient: Send + Sync + 'static {
     /// Broadcasts votes to the other members. Best effort: a member that misses votes requests them.
@@ -138,9 +127,9 @@ pub trait PeerRpcClient: Send + Sync + 'static {
         Box::pin(ready(0))
     }
 
-    /// Sends this server's log reset state to a member, and returns the member's.
-    fn heal(&self, member: u16, status: LogResetStatus) -> CallFuture<LogResetStatus> {
-        let _ = (member, status);
+    /// Succeeds if the member has recently found itself healthy.
+    fn probe_health(&self, member: u16) -> CallFuture<()> {
+        let _ = member;
         unreachable_error()
     }
 

@@ -3,9 +3,9 @@
 //! # Specification
 //!
 //! The member's first epoch uses the configured paths. Each later one has a directory `epochs/N` with its key share,
-//! its `data`, and a configuration derived from the first. From level 3 on that directory is in the member's data
-//! directory, and is removed when the epoch retires. Below level 3 it is in the previous epoch's data directory, where
-//! version 0.1.0-2 expects it.
+//! its `data`, and a configuration derived from the first. That directory is in the member's data directory, and is
+//! removed when the epoch retires. Releases below level 3 put it into the previous epoch's data directory, where it
+//! stays until then.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,7 @@ impl LaterEpochs {
         epochs
     }
 
-    /// Collects the epochs in use under `data`. Recurses, because below level 3 epochs' directories are nested.
+    /// Collects the epochs in use under `data`. Recurses, because directories may be nested.
     fn search(&mut self, data: &Path) {
         let Some(directories) = self.record_error(&data.join(EPOCHS_DIRECTORY), epoch_directories(data))
         else {
@@ -86,13 +86,12 @@ fn epoch_directories(data: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     Ok(directories)
 }
 
-/// The databases in an epoch's data directory, and the claims (lists of retained mails) of a hand-over below level 4.
+/// The databases in an epoch's data directory, and what the [migration](crate::migrate) has left of older files.
 fn databases(data: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(data).into_iter().flatten().flatten();
     let is_database_or_claims = |entry: &fs::DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
-        ["ledger", "log", "witness", "archive", "reserve", "claims"]
-            .contains(&name.trim_end_matches(".stand-in"))
+        ["ledger", "log", "witness", "archive", "reserve"].contains(&name.trim_end_matches(".stand-in"))
             || name.strip_prefix("ledger-").is_some_and(|number| number.parse::<u32>().is_ok())
             || name.starts_with("claims-before-")
     };

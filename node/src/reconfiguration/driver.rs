@@ -18,7 +18,6 @@ use fairpost_api::limits;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{BeginEpochRequest, EndEpochRequest, EndEpochResponse};
-use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::trust::Trust;
@@ -36,7 +35,7 @@ use super::next_epoch::{self, NextEpochPreparer};
 use super::sign_next_config::{self, ConfigSignatureShare, NextConfigSigner, SignatureRequester};
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::{background_work, clock, staggered_start};
-use crate::ledger::{EpochHandoverStage, EpochTimeRange, MailIdFile};
+use crate::ledger::EpochTimeRange;
 use crate::members;
 use crate::members::MemberChannel;
 use crate::members::grpc_clients::connect;
@@ -115,23 +114,6 @@ impl ReconfigurationDriver {
     /// The level of the epoch that is ending.
     pub fn level(&self) -> fairpost_proto::feature_level::FeatureLevel {
         self.ending.ledger.level(self.ending.trust.view())
-    }
-
-    /// This member's claims at the end of `epoch` (below level 4): the mails on which it has voted or may still vote.
-    /// `epoch` is this engine's epoch, or the previous one, whose engine may have retired.
-    pub fn claims(&self, epoch: u32) -> Option<Arc<MailIdFile>> {
-        let NextConfigSigner { trust, ledger, witness, identity, .. } = &self.ending;
-        let epochs_ago = trust.view().epoch().checked_sub(epoch)?;
-        match (epochs_ago, ledger.tenure().stage()) {
-            // A member that was rolled back does not remember all its votes, so its claims may be incomplete.
-            (0, EpochHandoverStage::Closed(claims)) if !witness.is_rolled_back() => Some(claims),
-            (1, _) => {
-                let (own_old_index, _) =
-                    trust.view_of(epoch)?.member_by_key(key_id(&identity.verifying_key()))?;
-                ledger.tenure().claims_before(own_old_index)
-            }
-            _ => None,
-        }
     }
 
     /// Asks the other members to sign the view that this server's signer (`ending`) has signed, until a quorum has
@@ -277,11 +259,11 @@ impl ReconfigurationDriver {
         // The change is either the last one prepared here, or the one in the request that this server has signed.
         let signed_change =
             self.ending.files.asked()?.and_then(|request| ApprovedChange::parse(&request.change).ok());
-        let mut candidates = self.successor.last_prepared(self.level())?.into_iter().chain(signed_change);
+        let mut candidates = self.successor.last_prepared()?.into_iter().chain(signed_change);
         let Some(change) = candidates.find(|candidate| candidate.change().leads_to(next_trust)) else {
             return Ok(false);
         };
-        Ok(self.successor.prepare(&change, self.level())?)
+        Ok(self.successor.prepare(&change)?)
     }
 
     /// Announces the next view and the proof of its start (`starts`) to the other members that leave, and to all

@@ -1,8 +1,5 @@
 //! The files in the data directory that describe the previous and the next epoch.
 
-#[path = "../compat/reconfiguration/epoch_files.rs"]
-mod compat;
-
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -56,13 +53,12 @@ pub struct EpochFilePaths {
     recovery_start: PathBuf,
     manually_retired_marker: PathBuf,
     signature_share: PathBuf,
-    claims: PathBuf,
+    unmigrated_claims: PathBuf,
     frozen_marker: PathBuf,
     shares_unneeded_marker: PathBuf,
     ledger_copied_marker: PathBuf,
     auto_retired_marker: PathBuf,
     previous_retired_marker: PathBuf,
-    archive_imported_marker: PathBuf,
     awaits_revocations_marker: PathBuf,
     rejoined_marker: PathBuf,
     old_share_forgone_marker: PathBuf,
@@ -86,13 +82,12 @@ impl EpochFilePaths {
             recovery_start: file("epoch-recovered"),
             manually_retired_marker: file("epoch-retired"),
             signature_share: file("epoch-signature"),
-            claims: file("claims"),
+            unmigrated_claims: file("claims"),
             frozen_marker: file("epoch-frozen"),
             shares_unneeded_marker: file("epoch-settled"),
             ledger_copied_marker: file("epoch-copied"),
             auto_retired_marker: file("epoch-archived"),
             previous_retired_marker: file("epoch-before-retired"),
-            archive_imported_marker: file("archive-imported"),
             awaits_revocations_marker: file("revocations-awaited"),
             rejoined_marker: file("epoch-rejoined"),
             old_share_forgone_marker: file("old-share-forgone"),
@@ -100,7 +95,13 @@ impl EpochFilePaths {
     }
 
     /// Fails if a marker that restricts voting cannot be read, so that an I/O error is not taken for its absence.
+    ///
+    /// Claims are such a promise too, in a directory that the [migration](crate::migrate) could not read at the start.
     pub fn check_markers(&self) -> Result<(), Error> {
+        if may_exist(&self.unmigrated_claims) {
+            let source = io::Error::other("the file is not migrated yet: restart the server");
+            return Err(Error::Io { path: self.unmigrated_claims.clone(), source });
+        }
         [&self.frozen_marker, &self.rejoined_marker, &self.awaits_revocations_marker]
             .into_iter()
             .try_for_each(|path| read_if_exists(path).map(drop))
@@ -486,21 +487,20 @@ mod tests {
     }
 
     #[test]
+    fn an_epoch_with_claims_does_not_start() {
+        let data = tempfile::tempdir().unwrap();
+        let files = EpochFilePaths::new(data.path());
+        files.check_markers().unwrap();
+        std::fs::write(data.path().join("claims"), "").unwrap();
+        assert!(files.check_markers().unwrap_err().to_string().contains("restart the server"));
+    }
+
+    #[test]
     fn retiring_the_previous_epoch_does_not_retire_this_one() {
         let data = tempfile::tempdir().unwrap();
         let files = EpochFilePaths::new(data.path());
         assert!(!files.is_before_retired());
         files.put_before_retired().unwrap();
         assert!(files.is_before_retired() && !files.is_retired());
-    }
-
-    #[test]
-    fn an_archive_that_has_grown_does_not_count_as_imported() {
-        let data = tempfile::tempdir().unwrap();
-        let files = EpochFilePaths::new(data.path());
-        assert!(!files.has_imported(&[(0, 5)]));
-        files.put_imported(&[(0, 5)]).unwrap();
-        assert!(files.has_imported(&[(0, 5)]));
-        assert!(!files.has_imported(&[(0, 6)]) && !files.has_imported(&[(0, 5), (1, 2)]));
     }
 }

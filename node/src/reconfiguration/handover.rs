@@ -1,25 +1,20 @@
 //! The handover at both ends of an epoch: from the previous epoch, and to the next.
 //!
-//! From level 4 on, the server briefly drains what is in flight, freezes, and erases its key share
-//! ([`super::state_transfer`]). Lower levels use claims (`compat`).
+//! At the end, the server briefly drains what is in flight, freezes, and erases its key share
+//! ([`super::state_transfer`]).
 //!
 //! # Guarantees
 //!
 //! - No exchange gets two verdicts (e2e test `no_mail_is_decided_on_both_sides`).
 //! - The next epoch needs no old server for open exchanges (e2e test `open_mails_outlive_the_old_servers`).
 
-#[path = "../compat/reconfiguration/handover_by_claims.rs"]
-mod legacy;
-
 use std::future::pending;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
 use fairpost_witness::signing::engine::SigningEngine;
@@ -29,14 +24,14 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use super::backoff::{self, Backoff, retry_blocking};
-use super::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
+use super::epoch_files::{ClusterSignedConfig, EpochFilePaths};
 use super::revocations;
 use super::state_transfer::{StateExporter, StateImporter};
 use crate::consensus::{self, sequencer};
 use crate::history_replication;
 use crate::host::clock;
 use crate::host::shutdown::wait_for_shutdown;
-use crate::ledger::EpochHandoverStage;
+use crate::ledger::{HandoverStage, InheritedMailStatus};
 use crate::members::{MemberClients, error};
 use crate::signing::{self, signature_replication};
 use crate::store::{self, Ledger};
@@ -53,10 +48,6 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Io(#[from] io::Error),
-    #[error(transparent)]
-    Files(#[from] epoch_files::Error),
-    #[error(transparent)]
     Ledger(#[from] store::Error),
     #[error(transparent)]
     Witness(#[from] signing::Error),
@@ -71,7 +62,7 @@ pub struct Options {
     /// The replication of tokens among this epoch's members.
     pub copies: signature_replication::ReplicationHandle,
     pub history: history_replication::HistoryReplicator,
-    /// The importer of the previous epoch's mails, if that epoch hands over by state transfer.
+    /// The importer of the previous epoch's mails, unless that epoch is lost.
     pub inheritance: Option<Arc<StateImporter>>,
     pub consensus: consensus::RaftHandle,
     pub sequencer: sequencer::SequencerHandle,
@@ -112,7 +103,7 @@ impl EpochHandover {
         tenure.ends().map(|end| NextEpoch {
             from_millis: end.with.millis(),
             is_agreed: end.is_agreed,
-            has_stopped: !matches!(tenure.stage(), EpochHandoverStage::Deciding),
+            has_stopped: tenure.has_stopped(),
             is_settled: self.shares_unneeded.load(Ordering::Relaxed),
             is_share_erased: self.options.witness.is_share_erased(),
         })
@@ -181,34 +172,24 @@ impl EpochHandover {
     /// Whether this epoch will never be allowed to decide an exchange of an earlier one: that epoch retains it, or
     /// nothing more is expected from the old members.
     pub fn can_never_take_over(&self, exchange: &ExchangeId, created_at: Timestamp) -> bool {
-        let trust = &self.options.trust;
-        let tenure = self.options.ledger.tenure();
-        let previous_view = trust.view().epoch().checked_sub(1).and_then(|epoch| trust.view_of(epoch));
-        previous_view.is_some_and(|previous_view| {
-            tenure.is_kept_before(exchange, created_at, previous_view.members().len())
-        }) || self.has_given_up_before()
+        self.options.ledger.tenure().ownership(exchange, created_at) == InheritedMailStatus::Earlier
+            || self.has_given_up_before()
     }
 
-    /// Imports from the previous epoch and, when this one ends, hands over to the next: by state transfer from level 4
-    /// on, and by claims below it.
+    /// Imports from the previous epoch and, when this one ends, hands over to the next.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
+        let Options { ledger, witness, inheritance: importer, .. } = &*self.options;
+        let import = async {
+            if let Some(importer) = importer {
+                importer.complete().await;
+            }
+        };
         let hand_over = async {
-            tokio::select! {
-                () = self.fetch_previous_claims() => {}
-                () = self.wait_for_epoch_end() => {}
-            }
-            if self.wait_for_next_view().await.view().level() >= FeatureLevel::FOURTH {
-                self.freeze().await;
-                tokio::join!(self.erase_share(), self.index_mails_for_export());
-            } else {
-                tokio::join!(self.stop_and_write_claims(), self.erase_share_when_settled());
-            }
+            self.wait_for_epoch_end().await;
+            self.freeze().await;
+            tokio::join!(self.erase_share(), self.index_mails_for_export());
         };
-        let Options { ledger, witness, trust, .. } = &*self.options;
-        let pruning = witness.keep_unlogged_mails_pruned(ledger, trust.view());
-        let tasks = async {
-            tokio::join!(self.import_from_previous_epoch(), self.copy_revocations(), hand_over, pruning)
-        };
+        let tasks = async { tokio::join!(import, hand_over, witness.keep_unlogged_mails_pruned(ledger)) };
         tokio::select! {
             () = wait_for_shutdown(&mut stop) => {}
             _ = Box::pin(tasks) => {}
@@ -232,35 +213,6 @@ impl EpochHandover {
         }
     }
 
-    async fn import_from_previous_epoch(&self) {
-        match &self.options.inheritance {
-            Some(importer) => importer.complete().await,
-            None => self.await_quorum_take_over().await,
-        }
-    }
-
-    /// Waits until the next epoch's view is signed, and returns the trust file that ends with it.
-    async fn wait_for_next_view(&self) -> Arc<Trust> {
-        let own_epoch = self.options.trust.view().epoch();
-        let mut newest_trust = self.options.newest.clone();
-        let next_trust = newest_trust
-            .wait_for(|newest_trust| newest_trust.view().epoch() > own_epoch)
-            .await
-            .map(|next_trust| Arc::clone(&next_trust));
-        let Ok(next_trust) = next_trust else { return pending().await };
-        next_trust
-    }
-
-    /// Copies the inherited revocations into the log, as leader and only after the hand-over. The ledger rejects
-    /// evidence under a revoked certificate, so inherited verdicts must be repeated first.
-    async fn copy_revocations(&self) {
-        let Options { trust, ledger, sequencer, consensus, begun: signed_config, .. } = &*self.options;
-        if signed_config.is_some() {
-            let may_copy = || consensus.is_leader() && self.has_taken_over();
-            revocations::copy_to_log(trust.view(), ledger, sequencer, may_copy).await;
-        }
-    }
-
     /// Waits until a quorum of the newest epoch has synced the revocation of `certificate`, so that every later epoch
     /// inherits it. This server's ledger must have recorded it already.
     pub async fn acknowledge_revocation(&self, certificate: Digest) {
@@ -276,20 +228,15 @@ impl EpochHandover {
         }
     }
 
-    /// Waits until this epoch's end time (`with`) has passed, and this server knows which mails it must hand over.
+    /// Waits until the next epoch's view is signed, and this epoch's end time (`with`) has passed.
     async fn wait_for_epoch_end(&self) {
-        let Options { ledger, .. } = &*self.options;
-        self.wait_for_next_view().await;
-        let Some(epoch_end) = ledger.tenure().ends() else { return pending().await };
-        let backoff = Backoff::new();
-        // First finish taking over from the previous epoch, unless that hands over by closings: each mail's state can
-        // then still be imported when the next epoch asks for it.
-        while !self.has_taken_over() && !ledger.tenure().has_closings() {
-            ledger.tenure().revocations().completed().await;
-            tokio::select! {
-                () = ledger.tenure().taken_over() => {}
-                () = backoff.pause() => {}
-            }
+        let (own_epoch, tenure) = (self.options.trust.view().epoch(), self.options.ledger.tenure());
+        let mut newest_trust = self.options.newest.clone();
+        let is_signed = newest_trust.wait_for(|trust| trust.view().epoch() > own_epoch).await.is_ok();
+        let Some(epoch_end) = tenure.ends().filter(|_| is_signed) else { return pending().await };
+        // After a disaster recovery, first pool the revocations. An import of closings outlasts the freeze.
+        if !tenure.has_closings() {
+            tenure.revocations().completed().await;
         }
         backoff::sleep_until_wall_time(epoch_end.with).await;
     }
@@ -302,7 +249,7 @@ impl EpochHandover {
         }
         let drain = async {
             let sequencer_guard = sequencer.pause().await;
-            ledger.tenure().reach(EpochHandoverStage::Stopped);
+            ledger.tenure().reach(HandoverStage::Stopped);
             drop(sequencer_guard);
             self.catch_up().await;
             let backoff = Backoff::new();
@@ -311,7 +258,7 @@ impl EpochHandover {
             }
         };
         let _ = timeout(DRAIN_TIMEOUT, Box::pin(drain)).await;
-        ledger.tenure().reach(EpochHandoverStage::Stopped);
+        ledger.tenure().reach(HandoverStage::Stopped);
         let backoff = Backoff::new();
         // The witness refuses to freeze until all that it has signed is known to be on its disk.
         let try_freeze = || async {
@@ -322,7 +269,7 @@ impl EpochHandover {
             backoff.pause().await;
         }
         // This wakes the tasks that wait for the freeze.
-        ledger.tenure().reach(EpochHandoverStage::Frozen);
+        ledger.tenure().reach(HandoverStage::Frozen);
         let files = files.clone();
         retry_blocking("recording that voting has ended under the old cluster configuration", move || {
             files.put_frozen()

@@ -135,6 +135,12 @@ pub fn due(config: &Config) -> Result<JoinStage, Error> {
     }
     let trust = read_trust(trust_path)?;
     approved_change.agreed(&trust).map_err(|error| change_error(error.to_string()))?;
+    let change = approved_change.change();
+    if change.loss().is_some() && trust.at(change.epoch()).is_some_and(|next| !change.leads_to(&next)) {
+        let problem = "this recovery continues an earlier epoch than this server's last: propose it again with the \
+                       newest trust file";
+        return Err(change_error(problem.into()));
+    }
     Ok(JoinStage::Epoch(trust, approved_change))
 }
 

@@ -9,7 +9,7 @@
 //! 3. `q` members of this epoch sign the next view and its start time ([`sign_next_config`]). An operator's command
 //!    initiates this; once a member has signed, the members complete it themselves ([`driver`]).
 //! 4. The old epoch passes its undecided exchanges to the new one, and erases its key shares ([`handover`]). It uses
-//!    [state transfer](state_transfer), or claims below level 4 ([`fetch_previous_epoch_votes`]).
+//!    [state transfer](state_transfer).
 //! 5. Its verdicts are copied to every member's [history](crate::history_replication), and its engine retires.
 //!
 //! Certificates stay revoked throughout ([`revocations`]).
@@ -25,9 +25,6 @@ pub(crate) mod boundary;
 pub mod directory_layout;
 pub mod driver;
 pub mod epoch_files;
-
-#[path = "../compat/reconfiguration/fetch_previous_epoch_votes.rs"]
-pub mod fetch_previous_epoch_votes;
 pub mod gradual_file_deletion;
 pub mod handover;
 pub mod joining;

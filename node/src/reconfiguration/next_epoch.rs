@@ -3,8 +3,8 @@
 //!
 //! # Specification
 //!
-//! 1. An operator requests the member's card for the next epoch ([`NextEpochPreparer::card`]). From level 3 on it has
-//!    the member's original address. Below that it has another port, since version 0.1.0-2 runs one process per epoch.
+//! 1. An operator requests the member's card for the next epoch ([`NextEpochPreparer::card`]). It has the member's
+//!    original address.
 //! 2. An approved change with that card creates the epoch's [directory](super::directory_layout)
 //!    ([`NextEpochPreparer::prepare`]).
 //! 3. The host is notified, and starts an engine there ([`StateKeptAcrossEpochs::changed`]).
@@ -14,9 +14,6 @@
 //! - Nothing is created for a change that the operators have not approved, or that lacks this card (test
 //!   `an_approved_change_creates_the_next_directory`).
 //! - Once the next epoch has begun, its directory is never replaced ([`Error::Begun`]).
-
-#[path = "../compat/reconfiguration/epoch_ports.rs"]
-mod compat;
 
 mod rejoin;
 
@@ -29,7 +26,6 @@ use std::{fs, io};
 use fairpost_api::v1::PendingChange;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::{self, ApprovedChange};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::server_identity_file::{self, NodeCard};
 use fairpost_proto::trust::Trust;
@@ -45,9 +41,6 @@ use super::joining::JoiningServer;
 use crate::config::Config;
 use crate::keys::atomic_file;
 
-/// Below level 3 a port is chosen that differs from the member's in the last digit but one, so that several members
-/// on one machine do not collide.
-const PORT_STEP: u16 = 10;
 const CARD_FILE: &str = "node.card";
 const CHANGE_FILE: &str = "cluster.change";
 const TRUST_FILE: &str = "cluster.trust";
@@ -56,11 +49,6 @@ const DERIVED_CONFIG_NOTICE: &str = "# Derived at each start from the member's c
 /// Why the next epoch cannot be prepared.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error(
-        "cannot prepare the reconfiguration: it needs a second listening port, and none of the candidates from {first} \
-         to {last} is free. Free one, or run `fairpostctl upgrade finish`, after which no second port is needed"
-    )]
-    NoPort { first: u16, last: u16 },
     #[error("this server is not listed as a member in the cluster configuration that it runs")]
     NoMember,
     #[error(transparent)]
@@ -163,27 +151,25 @@ pub struct NextEpochPreparer {
 }
 
 impl NextEpochPreparer {
-    /// The next epoch's directory: below level 3 inside this epoch's data, and otherwise inside the data directory that
-    /// all epochs share (`succession`).
-    fn directory(&self, level: FeatureLevel) -> PathBuf {
+    /// The next epoch's directory, inside the data directory that all epochs share.
+    fn directory(&self) -> PathBuf {
         let name = Path::new(EPOCHS_DIRECTORY).join(self.trust.view().epoch().saturating_add(1).to_string());
+        // A change that an earlier release has prepared may have a nested directory.
         let nested = self.config.data.join(&name);
-        // Keep using a nested directory from before the level was raised, or its files would be orphaned.
-        let is_used = nested.join("data").exists() || nested.join(CONFIG).exists();
-        if level < FeatureLevel::THIRD || is_used { nested } else { self.succession.config.data.join(name) }
+        let has_files = nested.join("data").exists() || nested.join(CARD_FILE).exists();
+        if has_files && !self.succession.config.data.join(&name).exists() || nested.join(CONFIG).exists() {
+            nested
+        } else {
+            self.succession.config.data.join(name)
+        }
     }
 
-    /// This member's signed card (name, address and public key) for the next epoch. It stays the same until a
-    /// reconfiguration uses it.
+    /// This member's signed card (name, address and public key) for the next epoch.
     ///
     /// # Errors
     ///
-    /// If no port is free, or the disk fails.
-    pub fn card(&self, level: FeatureLevel) -> Result<Vec<u8>, Error> {
-        let _guard = self.succession.write_lock.lock();
-        if level < FeatureLevel::THIRD {
-            return self.card_with_own_port(level);
-        }
+    /// If the epoch's files can't be read.
+    pub fn card(&self) -> Result<Vec<u8>, Error> {
         self.sign_card(self.succession.original_member(&self.trust)?.address.clone())
     }
 
@@ -203,18 +189,14 @@ impl NextEpochPreparer {
     /// # Errors
     ///
     /// If the reconfiguration is not approved, another one has already led to the next epoch here, or the disk fails.
-    pub fn prepare(&self, approved_change: &ApprovedChange, level: FeatureLevel) -> Result<bool, Error> {
+    pub fn prepare(&self, approved_change: &ApprovedChange) -> Result<bool, Error> {
         let change = approved_change.agreed(&self.trust)?;
-        // The change may name a higher feature level than this member has applied so far.
-        let level = FeatureLevel::new(change.next().draft().parameters.feature_level)
-            .map_or(level, |next_level| next_level.max(level));
         let _guard = self.succession.write_lock.lock();
-        let directory = self.directory(level);
+        let directory = self.directory();
         let original_member = self.succession.original_member(&self.trust)?.clone();
         let member_on_card = read_card(&directory)?.map(|(_, member)| member);
-        // The change must list this member with the stored card or, from level 3 on, with its original address.
-        let mut candidates =
-            member_on_card.into_iter().chain((level >= FeatureLevel::THIRD).then_some(original_member));
+        // The change must list this member with the stored card, which may name another port, or its original address.
+        let mut candidates = member_on_card.into_iter().chain([original_member]);
         let Some(member) = candidates.find(|member| change.next().members().contains(member)) else {
             return Ok(false);
         };
@@ -247,8 +229,8 @@ impl NextEpochPreparer {
     }
 
     /// The reconfiguration that was prepared last, even if it was cancelled since.
-    pub fn last_prepared(&self, level: FeatureLevel) -> Result<Option<ApprovedChange>, Error> {
-        read_change(&self.directory(level))
+    pub fn last_prepared(&self) -> Result<Option<ApprovedChange>, Error> {
+        read_change(&self.directory())
     }
 
     /// Deactivates the directory that was prepared for `change` by removing its configuration file, unless its epoch
@@ -258,9 +240,9 @@ impl NextEpochPreparer {
     /// # Errors
     ///
     /// If the disk fails.
-    pub fn cancel(&self, change: Digest, level: FeatureLevel) -> Result<(), Error> {
+    pub fn cancel(&self, change: Digest) -> Result<(), Error> {
         let _guard = self.succession.write_lock.lock();
-        let directory = self.directory(level);
+        let directory = self.directory();
         if is_prepared_for(&directory, change)? && !directory.join(TRUST_FILE).exists() {
             let path = directory.join(CONFIG);
             fs::remove_file(&path).map_err(|source| Error::Io { path, source })?;
@@ -268,10 +250,6 @@ impl NextEpochPreparer {
         }
         Ok(())
     }
-}
-
-fn port(member: &cluster_config::Member) -> Result<u16, Error> {
-    member.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).ok_or(Error::NoMember)
 }
 
 fn corruption_error(path: &Path, problem: impl ToString) -> Error {
@@ -346,43 +324,38 @@ mod tests {
     }
 
     #[test]
-    fn from_level_three_the_next_epoch_keeps_the_address() {
+    fn the_next_epoch_keeps_the_address() {
         let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
-        let preparer = new_preparer(&world, config(directory.path()));
-        let member_on_card = |level| server_identity_file::check(&preparer.card(level).unwrap()).unwrap();
-        assert_ne!(member_on_card(FeatureLevel::SECOND).address, world.view.members()[0].address);
-        assert_eq!(member_on_card(FeatureLevel::THIRD), world.view.members()[0]);
+        let card = new_preparer(&world, config(directory.path())).card().unwrap();
+        assert_eq!(server_identity_file::check(&card).unwrap(), world.view.members()[0]);
     }
 
     #[test]
     fn an_approved_change_creates_the_next_directory() {
         let (world, root) = (TestSigners::new(), tempfile::tempdir().unwrap());
-        let (preparer, trust, level) =
-            (new_preparer(&world, config(root.path())), world.trust(), FeatureLevel::SECOND);
-        let card = preparer.card(level).unwrap();
-        assert_eq!(preparer.card(level).unwrap(), card, "the card stays the same");
-        let (member, directory) = (server_identity_file::check(&card).unwrap(), preparer.directory(level));
+        let (preparer, trust) = (new_preparer(&world, config(root.path())), world.trust());
+        let directory = preparer.directory();
 
         let valid_until = Timestamp::from_seconds(4_000_000_000).unwrap();
         let change = |uses_card: bool| {
             let mut draft = trust.view().constitution().draft();
-            if uses_card {
-                draft.members[0] = member.clone();
+            if !uses_card {
+                draft.members[0].address = "127.0.0.1:8".into();
             }
             ApprovedChange::new(Change::new(&trust, draft, valid_until).unwrap())
         };
         assert!(
-            matches!(preparer.prepare(&change(true), level), Err(Error::Change(_))),
+            matches!(preparer.prepare(&change(true)), Err(Error::Change(_))),
             "an unapproved change is refused"
         );
         let approve = |mut approved: ApprovedChange| {
             world.identities.iter().for_each(|key| approved.approve(&trust, key).unwrap());
             approved
         };
-        assert!(!preparer.prepare(&approve(change(false)), level).unwrap(), "the change lacks the card");
+        assert!(!preparer.prepare(&approve(change(false))).unwrap(), "the change lacks the card");
         assert!(!directory.join(CONFIG).exists());
         let approved = approve(change(true));
-        assert!(preparer.prepare(&approved, level).unwrap() && preparer.prepare(&approved, level).unwrap());
+        assert!(preparer.prepare(&approved).unwrap() && preparer.prepare(&approved).unwrap());
         let prepared = Config::load(&directory.join(CONFIG)).unwrap();
         assert_eq!((prepared.name.as_str(), prepared.identity), ("n1", root.path().join("identity.key")));
         assert_eq!(prepared.joins.unwrap().share, Some(root.path().join("share.toml")));
@@ -406,31 +379,31 @@ mod tests {
         let mut draft = approved.change().next().draft().clone();
         draft.members[1].address = "127.0.0.1:9".into();
         let rival_change = approve(ApprovedChange::new(Change::new(&trust, draft, valid_until).unwrap()));
-        assert!(matches!(preparer.prepare(&rival_change, level), Err(Error::Begun { epoch: 1 })));
+        assert!(matches!(preparer.prepare(&rival_change), Err(Error::Begun { epoch: 1 })));
     }
 
-    /// Prepares epoch 1 at level 3 for a change that keeps all members, and returns the change's digest.
+    /// Prepares epoch 1 for a change that keeps all members, and returns the change's digest.
     fn prepare_refresh(world: &TestSigners, preparer: &NextEpochPreparer) -> Digest {
         let (trust, valid_until) = (world.trust(), Timestamp::from_seconds(4_000_000_000).unwrap());
         let change = Change::new(&trust, trust.view().constitution().draft(), valid_until).unwrap();
         let mut approved = ApprovedChange::new(change);
         world.identities.iter().for_each(|key| approved.approve(&trust, key).unwrap());
-        assert!(preparer.prepare(&approved, FeatureLevel::THIRD).unwrap());
+        assert!(preparer.prepare(&approved).unwrap());
         approved.change().digest()
     }
 
     #[test]
     fn a_cancellation_deactivates_only_its_own_epoch_before_it_begins() {
         let (world, root) = (TestSigners::new(), tempfile::tempdir().unwrap());
-        let (preparer, level) = (new_preparer(&world, config(root.path())), FeatureLevel::THIRD);
-        let (change, directory) = (prepare_refresh(&world, &preparer), preparer.directory(level));
+        let preparer = new_preparer(&world, config(root.path()));
+        let (change, directory) = (prepare_refresh(&world, &preparer), preparer.directory());
         let is_active_after_cancelling = |change| {
-            preparer.cancel(change, level).unwrap();
+            preparer.cancel(change).unwrap();
             directory.join(CONFIG).exists()
         };
         assert!(is_active_after_cancelling(Digest::of(b"another change")));
         assert!(!is_active_after_cancelling(change));
-        assert!(preparer.last_prepared(level).unwrap().is_some(), "the others may still complete the change");
+        assert!(preparer.last_prepared().unwrap().is_some(), "the others may still complete the change");
 
         prepare_refresh(&world, &preparer);
         fs::write(directory.join(TRUST_FILE), "").unwrap();
@@ -441,7 +414,7 @@ mod tests {
     fn a_rejoining_member_abandons_its_resharing_and_is_marked() {
         let (world, root) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let preparer = new_preparer(&world, config(root.path()));
-        let (member_state, directory) = (&preparer.succession, preparer.directory(FeatureLevel::THIRD));
+        let (member_state, directory) = (&preparer.succession, preparer.directory());
         prepare_refresh(&world, &preparer);
         let secrets = directory.join("data/resharing-00");
         fs::create_dir_all(directory.join("data")).unwrap();

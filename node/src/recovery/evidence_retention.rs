@@ -14,7 +14,7 @@
 //! (`retention_drops_evidence_from_the_witness_store_too`). Exchanges without a verdict exist only in the witness
 //! store, and are kept until their deadline plus the retention period. It scans for them at start-up and daily
 //! (`retention_drops_the_evidence_of_undecided_mails`), in small batches
-//! (`retention_drops_undecided_mails_across_batches`). At level 5 a bundle may be a mail's only proof, so its period
+//! (`retention_drops_undecided_mails_across_batches`). A bundle may be a mail's only proof, so its period
 //! runs from its own certified leaf (`a_direct_verdict_is_erased_by_its_own_time`).
 //!
 //! Deleted data is then erased from both databases' files, along with unused X.509 certificates. That rewrites all
@@ -226,7 +226,7 @@ enum BundleRetention {
     Ended,
 }
 
-/// At level 5, whether the retention period of the exchange's stored bundle has ended, counted from the time of its
+/// Whether the retention period of the exchange's stored bundle has ended, counted from the time of its
 /// certified leaf. `None` if the caller must apply the ordinary rules: there is no bundle, or its period has ended but
 /// it has no token, so that a later round may have replaced it.
 fn bundle_retention(
@@ -235,7 +235,7 @@ fn bundle_retention(
     retention: Span,
     exchange: &ExchangeId,
 ) -> Result<Option<BundleRetention>, Error> {
-    let certificate = if ledger.has_reached_level_5() { witness.received_bundle(exchange)? } else { None };
+    let certificate = witness.received_bundle(exchange)?;
     let Some(leaf) = certificate.map(|certificate| *certificate.leaf()) else { return Ok(None) };
     if !is_erasable(leaf.time, retention, ledger.retention_time()) {
         return Ok(Some(BundleRetention::Running));

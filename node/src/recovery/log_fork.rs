@@ -10,7 +10,7 @@
 //!    others' signatures, queries those that are ahead, and finds that more than `f` have a different log
 //!    (`signing::engine::log_fork_detection`).
 //! 2. **Plan** ([`plan`]). The server syncs the ledger, and then records the truncation point: its last checkpoint, the
-//!    last entry whose log root a quorum has signed. It then restarts, at level 5 only within limits (`restart_limit`).
+//!    last entry whose log root a quorum has signed. It then restarts, within limits (`restart_limit`).
 //!    If a snapshot replaces the ledger meanwhile, there is nothing to truncate; and it never truncates past a
 //!    checkpoint that arrives meanwhile ([`planned`]).
 //! 3. **Truncate** ([`truncate_fork`]), before Raft starts. Later ledger entries are undone, their blocks and evidence
@@ -32,7 +32,7 @@
 //! - The log is not purged beyond the last checkpoint (`server::SignerRaftLogReader`).
 //! - The cluster's guarantees rest on votes, certificates and the witness stores. Truncation breaks Raft's rule that
 //!   acknowledged entries are kept. But anything lost was either never certified, or is certified, with its evidence,
-//!   on other honest members. `raft_log_reset` handles the cases that truncation does not repair.
+//!   on other honest members. `log_stall` reports the cases that truncation does not repair.
 //!
 //! # Guarantees
 //!
@@ -45,8 +45,7 @@
 //!   (`a_mail_expires_if_its_receipt_is_resubmitted_too_late`), whatever a leader claims
 //!   (`a_falsely_acknowledged_command_is_resubmitted`).
 //! - Revocations and level changes from the branch are resubmitted if the Raft log still has their entries
-//!   (`truncated_operator_commands_are_resubmitted`). That holds after the last checkpoint. But a log reset can undo
-//!   purged entries too, and a level that was raised in one of them does not return.
+//!   (`truncated_operator_commands_are_resubmitted`). That holds after the last checkpoint.
 //! - A round that was opened in the branch is reopened (`a_truncated_round_is_opened_again`),
 //!   even if the ledger is lost before the truncation (`a_promise_stores_the_previous_rounds_opening`).
 

@@ -42,7 +42,7 @@ impl Databases {
     ) -> Result<Self, Error> {
         let owner = store::MemberAndClusterId { node: config.name.clone(), cluster: view.cluster() };
         let data_dir = Arc::new(DataDir::open(&config.data, &owner)?);
-        data_dir.record_level(view.level())?;
+        data_dir.raise_format(store::FORMAT_LEVEL_5)?;
         // A cluster that tolerates no fault may have no other copy.
         let is_replaceable = view.quorum().f() > 0;
         let memory = &shared.memory;

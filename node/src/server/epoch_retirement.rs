@@ -2,22 +2,18 @@
 //!
 //! # Specification
 //!
-//! From level 3 on this happens automatically, once
+//! This happens automatically, once
 //!
 //! - a later epoch runs on this server;
 //! - the history has a complete copy, and no other member needs its engine
 //!   ([`may_retire`](crate::history_replication::HistoryReplicator::may_retire));
-//! - the next epoch has the revocations and this member's claims, which it serves from then on.
+//! - the next epoch has the revocations.
 //!
 //! A marker is synced before anything is deleted, so after a crash the epoch either runs or its deletion resumes.
-
-#[path = "../compat/server/manual_retirement.rs"]
-mod compat;
 
 use std::io;
 
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::feature_level::FeatureLevel;
 use tokio::task::spawn_blocking;
 use tracing::info;
 
@@ -25,20 +21,12 @@ use super::Error;
 use super::supervisor::{EpochState, SupervisedEpoch, Supervisor};
 use crate::config::{Config, credential};
 use crate::keys::{KeyShareFile, KeyShareProvider as _};
-use crate::ledger::EpochHandoverStage;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::{
     directory_layout, gradual_file_deletion, key_resharing_state_files, revocations,
 };
-use crate::store::DataDir;
 
 impl Supervisor {
-    /// Whether old epochs' databases may be deleted. Below level 3 the server may be downgraded to a version that needs
-    /// them.
-    fn may_delete(&self) -> bool {
-        self.engines().next_back().is_some_and(|newest| newest.services.member.level() >= FeatureLevel::THIRD)
-    }
-
     pub(super) async fn retire_oldest(&mut self) -> Result<(), Error> {
         let Some(newest) = self.engines().next_back() else { return Ok(()) };
         let mut epochs = self.epochs.iter();
@@ -49,17 +37,9 @@ impl Supervisor {
         if epoch >= newest.epoch() {
             return Ok(());
         }
-        if !self.may_delete() {
-            self.stop_retired().await;
+        if !history.may_retire(epoch) || !is_handed_over(oldest, next)? {
             return Ok(());
         }
-        if !history.may_retire(epoch)
-            || history.needs_archive(&oldest.config.data)
-            || !is_handed_over(oldest, next)?
-        {
-            return Ok(());
-        }
-        DataDir::forbid_downgrade(&self.shared.config().data)?;
         self.stop_engine(key, EpochState::Retired).await;
         files.put_archived()?;
         let Some(SupervisedEpoch { config, directory, .. }) = self.epochs.get(&key) else { return Ok(()) };
@@ -96,8 +76,7 @@ impl Supervisor {
     }
 }
 
-/// Whether the next epoch has taken over the previous one's revocations, and this member's claims (its list of the
-/// mails that it voted on).
+/// Whether the next epoch has taken over the previous one's revocations.
 fn is_handed_over(previous: &SupervisedEpoch, next: &SupervisedEpoch) -> Result<bool, Error> {
     let Some((previous, next)) = previous.engine().zip(next.engine()) else { return Ok(true) };
     let (old_contact, new_contact) = (&previous.services.contact, &next.services.contact);
@@ -105,12 +84,7 @@ fn is_handed_over(previous: &SupervisedEpoch, next: &SupervisedEpoch) -> Result<
     if new_contact.ledger.tenure().is_forgotten() {
         return Ok(true);
     }
-    let are_claims_settled = !matches!(old_contact.ledger.tenure().stage(), EpochHandoverStage::Closed(_))
-        || old_contact.witness.is_rolled_back()
-        || matches!(new_contact.ledger.tenure().stage(), EpochHandoverStage::Closed(_))
-        || next.services.member.claims(previous.epoch()).is_some()
-        || previous.services.member.ending.files.is_retired();
-    Ok(are_claims_settled && revocations::are_inherited(&old_contact.ledger, &new_contact.ledger)?)
+    Ok(revocations::are_inherited(&old_contact.ledger, &new_contact.ledger)?)
 }
 
 /// Overwrites what is left of the epoch's key share. Returns false for a systemd credential, which only the server's

@@ -48,7 +48,6 @@ struct StopSignals {
     fatal_error: watch::Sender<Option<String>>,
     /// The entry to which the log must be truncated.
     truncate_to: watch::Sender<Option<u64>>,
-    new_era: watch::Sender<bool>,
     disk_was_full: watch::Sender<bool>,
 }
 
@@ -117,8 +116,8 @@ impl EpochRuntime {
         }
         keys::expect_data(&config, share.as_ref())?;
 
-        let (fatal_error, truncate_to, new_era, disk_was_full) = Default::default();
-        let signals = StopSignals { fatal_error, truncate_to, new_era, disk_was_full };
+        let (fatal_error, truncate_to, disk_was_full) = Default::default();
+        let signals = StopSignals { fatal_error, truncate_to, disk_was_full };
         let mut tasks = Tasks {
             join_set: JoinSet::new(),
             gauges,
@@ -181,13 +180,12 @@ impl EpochRuntime {
 
     /// Returns when the engine cannot continue. Cancel-safe.
     pub(super) async fn wait_for_stop(&self) {
-        let StopSignals { fatal_error, truncate_to, new_era, disk_was_full } = &self.signals;
+        let StopSignals { fatal_error, truncate_to, disk_was_full } = &self.signals;
         let (mut fatal_error, mut truncate_to) = (fatal_error.subscribe(), truncate_to.subscribe());
-        let (mut new_era, mut disk_was_full) = (new_era.subscribe(), disk_was_full.subscribe());
+        let mut disk_was_full = disk_was_full.subscribe();
         tokio::select! {
             _ = fatal_error.wait_for(Option::is_some) => {}
             _ = truncate_to.wait_for(Option::is_some) => {}
-            _ = new_era.wait_for(|is_set| *is_set) => {}
             _ = disk_was_full.wait_for(|is_set| *is_set) => {}
             () = self.services.contact.consensus.stopped() => self.signals.fatal_error.send_modify(|problem| {
                 // Keep an earlier error, such as a disk failure, which explains why Raft has stopped.
@@ -203,9 +201,7 @@ impl EpochRuntime {
         if signals.fatal_error.borrow().is_some() {
             return;
         }
-        if *signals.new_era.borrow() {
-            self.restart_reason = Some(StopReason::TruncateFork);
-        } else if let Some(sequence) = truncate_to {
+        if let Some(sequence) = truncate_to {
             match log_fork::plan(sequence, ledger, &self.log).await {
                 Ok(()) => self.restart_reason = Some(StopReason::TruncateFork),
                 Err(error) => {

@@ -7,7 +7,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::trust;
 
-use crate::recovery::{apply_log_reset, log_fork};
+use crate::recovery::log_fork;
 use crate::{consensus, keys, members, reconfiguration, signing, store, telemetry};
 
 /// Why a node does not start, or stopped.
@@ -61,8 +61,19 @@ pub enum Error {
     Log(#[from] consensus::LogError),
     #[error(transparent)]
     Fork(#[from] log_fork::Error),
-    #[error(transparent)]
-    Era(#[from] apply_log_reset::Error),
+    #[error(
+        "nothing was changed: the servers {members} still run an earlier version below feature level 5. With that \
+         version, run `fairpostctl upgrade finish` if it is 0.8.0, and then upgrade one server at a time. Or stop all \
+         servers, and start them with this version"
+    )]
+    EarlierServers { members: String },
+    #[error(
+        "nothing was changed: epoch {epoch} has not finished its hand-over to mostly new members, and some of its \
+         mails would stay undecided for ever. Run its servers with their previous version until \
+         `fairpostctl health` says fine, and upgrade then. If they are lost, give those mails up: \
+         `fairpostctl node retire --epoch {epoch} --force`"
+    )]
+    UnsettledHandOver { epoch: u32 },
     #[error("consensus: {0}")]
     Consensus(#[from] consensus::Error),
     #[error(transparent)]

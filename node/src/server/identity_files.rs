@@ -17,7 +17,7 @@ use crate::key_ceremony;
 use crate::keys::{self, KeyShareAvailability, KeyShareFile, KeyShareProvider, MissingKeyShare};
 
 /// Loads and verifies the trust file. The views that `known_trust` contains are not verified again.
-pub(super) fn load_trust(config: &Config, known_trust: Option<&Trust>) -> Result<Trust, Error> {
+pub(crate) fn load_trust(config: &Config, known_trust: Option<&Trust>) -> Result<Trust, Error> {
     let path = &config.trust;
     let file_error = |problem: String| Error::File { what: "the trust file", path: path.clone(), problem };
     if !path.exists() {

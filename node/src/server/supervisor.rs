@@ -120,7 +120,6 @@ impl Supervisor {
         // rejected.
         self.start_scheduled_epochs().await?;
         self.update_authorized_callers();
-        self.record_destroyed_shares()?;
         self.shared.scrubber.report().await;
         let shutdown = watch::Sender::new(false);
         let mut tasks = JoinSet::new();
@@ -289,7 +288,6 @@ impl Supervisor {
     }
 
     fn add_epoch(&mut self, key: u32, epoch: u32, config: Config, directory: Option<PathBuf>) {
-        self.shared.history.add_archive(&config.data, epoch);
         let state = if EpochFilePaths::new(&config.data).needs_engine() {
             EpochState::Scheduled(Instant::now())
         } else {

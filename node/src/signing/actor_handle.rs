@@ -4,11 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::misconduct::{Equivocation, VerdictVote};
@@ -248,8 +246,8 @@ impl SigningHandle {
     }
 
     /// Keeps [`Self::unlogged_mails`] fast. It never returns.
-    pub async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger, view: &View) {
-        self.0.store().keep_unlogged_mails_pruned(ledger, view).await;
+    pub async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger) {
+        self.0.store().keep_unlogged_mails_pruned(ledger).await;
     }
 
     /// The highest round in which this server has voted on an exchange, in this epoch.
@@ -495,11 +493,6 @@ impl SigningHandle {
         (self.0.clock)()
     }
 
-    /// The feature level that applies to the ledger's next entry.
-    pub fn level(&self) -> FeatureLevel {
-        self.0.storage().level(&self.0.stored_state.member.view)
-    }
-
     /// A member's highest-numbered signed message that this server has seen.
     pub fn newest(&self, member: u16) -> Option<Vec<u8>> {
         let member = self.0.stored_state.member.view.members().get(usize::from(member))?;
@@ -661,7 +654,7 @@ impl SigningHandle {
 
     /// Whether a bundle's quorum certificate proves the exchange, so that its leaves in the ledger need none.
     pub(crate) fn is_settled_by_bundle(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        Ok(self.ledger().uses_direct_rounds(&self.member().view)
+        Ok(self.member().view.quorum().has_direct_rounds()
             && self.has_bundle(exchange)?
             && self.0.stored_state.settled_record(exchange)?.is_some())
     }

@@ -8,7 +8,6 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
 use fairpost_proto::threshold_signing::Token;
@@ -29,8 +28,7 @@ use super::store::{self, Store};
 use super::vote_tally::CountedVote;
 use super::wait_for_vote_quorum::QuorumCertificateWaiters;
 use crate::ledger::{
-    AppliedEntryRecord, DecidedMailRecord, InheritedMailStatus, MailIdFile, MailOutcomeLookup as _,
-    RecordedMailOutcome,
+    AppliedEntryRecord, DecidedMailRecord, InheritedMailStatus, MailOutcomeLookup as _, RecordedMailOutcome,
 };
 use crate::store::Ledger;
 
@@ -105,9 +103,8 @@ impl DirectStorage for DiskStorage {
 
 impl Storage for DiskStorage {
     type Error = Error;
-    type Claims = MailIdFile;
 
-    fn tenure(&self) -> &Tenure<MailIdFile> {
+    fn tenure(&self) -> &Tenure {
         self.ledger.tenure()
     }
 
@@ -248,8 +245,8 @@ impl Storage for DiskStorage {
 
     fn unsuccessful_truncations(&self) -> Result<u64, Error> {
         let count = self.store.unsuccessful_truncations()?;
-        // After two, the witness would wait for a log reset. Level 5 has none, and limits restarts by time instead.
-        Ok(if self.ledger.uses_direct_rounds(&self.view) { count.min(1) } else { count })
+        // With direct rounds, restarts are limited by time instead of a growing backoff.
+        Ok(if self.view.quorum().has_direct_rounds() { count.min(1) } else { count })
     }
 
     /// The members' signature counters at this server's last truncation.
@@ -276,10 +273,6 @@ impl Storage for DiskStorage {
 
     fn taken(&self) -> u64 {
         self.ledger.last_snapshot_sequence()
-    }
-
-    fn level(&self, view: &View) -> FeatureLevel {
-        self.ledger.highest_level(view)
     }
 
     fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {

@@ -34,7 +34,7 @@ mod direct_rounds;
 mod forked_log_entries;
 pub(super) mod misbehavior;
 mod pending_mail_index;
-mod previous_epoch;
+pub(crate) mod previous_epoch;
 mod quorum_certificates;
 mod revocations;
 

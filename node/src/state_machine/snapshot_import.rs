@@ -116,7 +116,6 @@ pub(super) struct Options<'a> {
     pub(super) peers: &'a dyn PeerRpcClient,
     pub(super) log_throttle: &'a LogThrottle<&'static str>,
     pub(super) partial_snapshot: &'a PartialSnapshot,
-    pub(super) agreed_position: Option<&'a UnverifiedSnapshotMetadata>,
     pub(super) now: Timestamp,
 }
 
@@ -271,9 +270,6 @@ async fn confirm_position(
 ) -> Result<(), Error> {
     let Some(position) = applied.position.clone() else { return Ok(()) };
     let claim = UnverifiedSnapshotMetadata { position, sequence: state.sequence, history: state.history };
-    if options.agreed_position == Some(&claim) {
-        return Ok(());
-    }
     let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
     loop {
         let confirmations = options.peers.committed(claim.clone()).await;

@@ -4,9 +4,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use tracing::info;
@@ -20,14 +18,12 @@ const LOCK_FILE: &str = "lock";
 const IDENTITY_FILE: &str = "node.json";
 /// The file that names the ledger's current generation.
 const GENERATION_FILE: &str = "ledger.json";
-/// The layout of a cluster of level 1, which earlier versions read as well.
-const FORMAT_LEVEL_1: u32 = 4;
-/// The same layout with records of a higher feature level, which earlier versions would misinterpret.
-const FORMAT_RAISED_LEVEL: u32 = 5;
-/// Level 3: later epochs lie side by side, and retired ones are in the history store only.
-const FORMAT_WITH_HISTORY: u32 = 6;
-/// The member has reached level 5. Earlier versions would ignore what it has signed in direct rounds.
-const FORMAT_LEVEL_5: u32 = 7;
+/// The format of the first release. Those below [`FORMAT_LEVEL_5`] are [migrated](crate::migrate).
+const OLDEST_FORMAT: u32 = 4;
+/// The member follows level 5. Version 0.8.0 opens this format too.
+pub(crate) const FORMAT_LEVEL_5: u32 = 7;
+/// The directory was migrated, and no earlier version may open it: that would ignore the converted claims.
+pub(crate) const FORMAT_MIGRATED: u32 = 8;
 
 /// The member and cluster that own a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +38,6 @@ pub struct MemberAndClusterId {
 pub struct DataDir {
     path: PathBuf,
     identity: MemberAndClusterId,
-    has_reached_level_5: AtomicBool,
     // Dropping the file unlocks the directory.
     _lock: File,
 }
@@ -62,57 +57,27 @@ impl DataDir {
             .create(path)
             .map_err(|error| Error::io(path, &error))?;
         let lock = lock(path)?;
-        let stored = read_identity(path)?;
-        let has_reached_level_5 =
-            stored.as_ref().is_some_and(|stored| stored.format >= FORMAT_LEVEL_5).into();
-        match stored {
+        match read_identity(path)? {
             Some(found) => found.check(path, identity)?,
             None if DatabaseKind::ALL.iter().any(|store| path.join(store.name()).exists()) => {
                 return Err(Error::NoIdentity { path: path.to_owned(), file: IDENTITY_FILE });
             }
-            None => write_identity(path, identity, FORMAT_LEVEL_1)?,
+            None => write_identity(path, identity, FORMAT_LEVEL_5)?,
         }
-        Ok(Self { path: path.to_owned(), identity: identity.clone(), has_reached_level_5, _lock: lock })
+        Ok(Self { path: path.to_owned(), identity: identity.clone(), _lock: lock })
     }
 
-    /// Makes versions that know only feature level 1 refuse this directory. Call this before writing anything of a
-    /// higher level.
-    ///
-    /// # Errors
-    ///
-    /// If the disk fails.
-    pub fn raise(&self) -> Result<(), Error> {
-        match read_identity(&self.path)? {
-            Some(IdentityFile { format: FORMAT_RAISED_LEVEL.., .. }) => Ok(()),
-            _ => write_identity(&self.path, &self.identity, FORMAT_RAISED_LEVEL),
-        }
+    /// The format of a directory; `None` if no server has used it.
+    pub(crate) fn format(path: &Path) -> Result<Option<u32>, Error> {
+        Ok(read_identity(path)?.map(|stored| stored.format))
     }
 
-    /// Like [`Self::raise`], for a level that the cluster has certainly reached. Level 5 is recorded for good.
-    pub(crate) fn record_level(&self, level: FeatureLevel) -> Result<(), Error> {
-        if level >= FeatureLevel::FIFTH && !self.has_reached_level_5() {
-            write_identity(&self.path, &self.identity, FORMAT_LEVEL_5)?;
-            self.has_reached_level_5.store(true, Ordering::SeqCst);
+    /// Makes the versions that lack this format refuse the directory, for good.
+    pub(crate) fn raise_format(&self, format: u32) -> Result<(), Error> {
+        if Self::format(&self.path)? < Some(format) {
+            write_identity(&self.path, &self.identity, format)?;
         }
-        if level > FeatureLevel::FIRST { self.raise() } else { Ok(()) }
-    }
-
-    pub(super) fn has_reached_level_5(&self) -> bool {
-        self.has_reached_level_5.load(Ordering::SeqCst)
-    }
-
-    /// Makes versions before 0.2.0 refuse a member's data directory, whether or not it is open.
-    ///
-    /// # Errors
-    ///
-    /// If the disk fails.
-    pub fn forbid_downgrade(path: &Path) -> Result<(), Error> {
-        match read_identity(path)? {
-            Some(stored) if stored.format < FORMAT_WITH_HISTORY => {
-                write_file(path, IDENTITY_FILE, &IdentityFile { format: FORMAT_WITH_HISTORY, ..stored })
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Whether a node has ever used this directory: its identity file or any of its databases exists.
@@ -279,8 +244,8 @@ fn read_identity(directory: &Path) -> Result<Option<IdentityFile>, Error> {
     let corrupt = |reason| Error::Corrupt { path: path.clone(), reason };
     // The version comes first: a newer format may have fields that this build would call damage.
     let Versioned { format } = parse_json(&bytes).map_err(corrupt)?;
-    if !(FORMAT_LEVEL_1..=FORMAT_LEVEL_5).contains(&format) {
-        return Err(Error::Format { path: directory.to_owned(), expected: FORMAT_LEVEL_5, found: format });
+    if !(OLDEST_FORMAT..=FORMAT_MIGRATED).contains(&format) {
+        return Err(Error::Format { path: directory.to_owned(), expected: FORMAT_MIGRATED, found: format });
     }
     parse_json(&bytes).map(Some).map_err(corrupt)
 }
@@ -367,16 +332,13 @@ mod tests {
     }
 
     #[test]
-    fn level_5_is_recorded_for_good() {
+    fn a_format_is_never_lowered() {
         let dir = tempfile::tempdir().unwrap();
-        let open = || DataDir::open(dir.path(), &identity("alpha", 1)).unwrap();
-        let format = || read_identity(dir.path()).unwrap().unwrap().format;
-        open().record_level(FeatureLevel::FOURTH).unwrap();
-        assert_eq!((open().has_reached_level_5(), format()), (false, 5), "0.7.0 still opens it");
-        open().record_level(FeatureLevel::FIFTH).unwrap();
-        open().record_level(FeatureLevel::FOURTH).unwrap();
-        DataDir::forbid_downgrade(dir.path()).unwrap();
-        assert_eq!((open().has_reached_level_5(), format()), (true, 7));
+        let folder = DataDir::open(dir.path(), &identity("alpha", 1)).unwrap();
+        assert_eq!(DataDir::format(dir.path()), Ok(Some(7)), "0.8.0 opens a new directory");
+        folder.raise_format(FORMAT_MIGRATED).unwrap();
+        folder.raise_format(FORMAT_LEVEL_5).unwrap();
+        assert_eq!(DataDir::format(dir.path()), Ok(Some(8)));
     }
 
     #[test]
@@ -384,9 +346,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
         drop(DataDir::open(&path, &identity("alpha", 1)).unwrap());
-        fs::write(path.join(IDENTITY_FILE), br#"{"format": 8, "shape": "unknown"}"#).unwrap();
+        fs::write(path.join(IDENTITY_FILE), br#"{"format": 9, "shape": "unknown"}"#).unwrap();
         let newer = DataDir::open(&path, &identity("alpha", 1)).unwrap_err();
-        assert_eq!(newer, Error::Format { path: path.clone(), expected: 7, found: 8 });
+        assert_eq!(newer, Error::Format { path: path.clone(), expected: 8, found: 9 });
         assert!(
             newer.to_string().ends_with("use the version that wrote the data, or a newer one"),
             "{newer}"
@@ -394,7 +356,7 @@ mod tests {
         fs::write(path.join(IDENTITY_FILE), br#"{"format": 3}"#).unwrap();
         let older = DataDir::open(&path, &identity("alpha", 1)).unwrap_err().to_string();
         assert!(
-            older.contains("has format 3, but this fairpostd supports 7") && older.contains("a new cluster"),
+            older.contains("has format 3, but this fairpostd supports 8") && older.contains("a new cluster"),
             "{older}"
         );
         for damaged in ["", "{", r#"{"format":4,"node":"alpha","cluster":"00"}"#] {

@@ -1,13 +1,10 @@
 //! Paginated iteration over the exchange IDs of a column.
 
-use std::io;
-
 use fairpost_proto::ids::ExchangeId;
 
 use super::ledger::records::EXCHANGES;
 use super::{ColumnFamilySpec, Database, Error, Ledger};
 use crate::ledger::MailOutcomeLookup as _;
-use crate::ledger::mails_kept_by_old_members::SortedIds;
 
 /// Ascending ids.
 #[derive(Default)]
@@ -46,21 +43,6 @@ impl IdPage {
         self.ids.sort_unstable();
         let Ok(page) = Self::of(self.ids.into_iter().map(Ok::<_, std::convert::Infallible>));
         Self { next: page.next.or(end), ..page }
-    }
-
-    /// Iterates over the IDs of all pages that `read` returns.
-    pub fn chain<'a, E: std::error::Error + Send + Sync + 'static>(
-        read: impl Fn(&ExchangeId) -> Result<Self, E> + 'a,
-    ) -> SortedIds<'a> {
-        let mut next = Some(Self::FIRST);
-        let pages = std::iter::from_fn(move || match read(&next.take()?) {
-            Ok(page) => {
-                next = page.next;
-                Some(page.ids.into_iter().map(Ok).collect())
-            }
-            Err(error) => Some(vec![Err(io::Error::other(error))]),
-        });
-        Box::new(pages.flatten())
     }
 }
 
@@ -107,6 +89,11 @@ mod tests {
     use crate::store::{Durability, WriteOps, compact_mail_record};
     use crate::testing::{OpenLedger, TestSigners, after};
 
+    fn all_ids(read: impl Fn(&ExchangeId) -> IdPage) -> Vec<ExchangeId> {
+        let pages = std::iter::successors(Some(read(&IdPage::FIRST)), |page| page.next.as_ref().map(&read));
+        pages.flat_map(|page| page.ids).collect()
+    }
+
     fn id(number: usize) -> ExchangeId {
         let mut bytes = [0; 32];
         bytes[..8].copy_from_slice(&(number as u64).to_be_bytes());
@@ -133,13 +120,12 @@ mod tests {
     fn merged_pages_skip_and_repeat_no_id() {
         let multiples = |step: usize, from: &ExchangeId| {
             let ids = (0..8 * IdPage::SIZE).step_by(step).map(id).filter(|id| id >= from);
-            IdPage::of(ids.map(Ok::<_, io::Error>))
+            IdPage::of(ids.map(Ok::<_, ()>)).unwrap()
         };
         for step in [3, 6, 1001] {
-            let merged =
-                IdPage::chain(|from| Ok::<_, io::Error>(multiples(2, from)?.merge(multiples(step, from)?)));
+            let merged = all_ids(|from| multiples(2, from).merge(multiples(step, from)));
             let expected = (0..8 * IdPage::SIZE).filter(|number| number % 2 == 0 || number % step == 0);
-            assert!(merged.map(Result::unwrap).eq(expected.map(id)), "{step}");
+            assert!(merged.into_iter().eq(expected.map(id)), "{step}");
         }
     }
 
@@ -147,8 +133,8 @@ mod tests {
     fn pages_give_each_id_once() {
         let all: Vec<ExchangeId> = (0..2 * IdPage::SIZE + 1).map(id).collect();
         let doubled_page = |from: &ExchangeId| {
-            IdPage::of(all.iter().filter(|id| *id >= from).flat_map(|id| [*id; 2]).map(Ok::<_, io::Error>))
+            IdPage::of(all.iter().filter(|id| *id >= from).flat_map(|id| [*id; 2]).map(Ok::<_, ()>)).unwrap()
         };
-        assert_eq!(IdPage::chain(doubled_page).map(Result::unwrap).collect::<Vec<_>>(), all);
+        assert_eq!(all_ids(doubled_page), all);
     }
 }

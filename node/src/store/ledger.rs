@@ -229,31 +229,14 @@ impl Ledger {
         Some(self.state()).filter(|_| self.edition() == edition)
     }
 
-    /// The feature level that applies to the next entry.
-    pub fn level(&self, view: &View) -> FeatureLevel {
+    /// The number of the level in the view or the log, which may be below the one in force.
+    pub fn recorded_level(&self, view: &View) -> FeatureLevel {
         self.0.state.read().level(view)
     }
 
-    /// Whether this member follows the rules of level 5: it takes part in direct rounds, and in no log reset. Unlike
-    /// [`Self::level`], this outlasts a truncated or lost ledger. A cluster that tolerates no Byzantine member ignores
-    /// that level.
-    pub(crate) fn uses_direct_rounds(&self, view: &View) -> bool {
-        view.quorum().f() > 0 && self.has_reached_level_5()
-    }
-
-    pub(crate) fn has_reached_level_5(&self) -> bool {
-        self.options().data_dir().has_reached_level_5()
-    }
-
-    /// Like [`Self::level`], but no truncation takes level 5 back. The next view must keep that level.
-    pub(crate) fn highest_level(&self, view: &View) -> FeatureLevel {
-        let level = self.level(view);
-        if self.uses_direct_rounds(view) { level.max(FeatureLevel::FIFTH) } else { level }
-    }
-
-    /// Records in the data directory that the cluster has reached this level.
-    pub(crate) fn record_level(&self, level: FeatureLevel) -> Result<(), Error> {
-        self.options().data_dir().record_level(level)
+    /// The feature level that applies to the next entry.
+    pub fn level(&self, view: &View) -> FeatureLevel {
+        self.recorded_level(view).max(FeatureLevel::OLDEST)
     }
 
     /// All revocations, in their original encoding.
@@ -411,12 +394,6 @@ impl Ledger {
             ops.put(META, MEMBERSHIP, membership);
         }
         let _guard = self.0.write_lock.lock().await;
-        // If the entry raises the level, older versions must refuse the data directory from now on.
-        if let Some(level) = applied.and_then(|applied| applied.state.raised)
-            && Some(level) != self.0.state.read().raised
-        {
-            self.record_level(level)?;
-        }
         if let Some(applied) = applied {
             self.mark_certificates_used(&applied.exchanges);
             put_applied(&mut ops, &self.generation().database, applied)?;

@@ -8,10 +8,9 @@ use fairpost_proto::ids::ExchangeId;
 
 use super::ledger::records::{
     BLOCKS, CHECKPOINT_VOTES, EARLIER_ROUNDS, EXCHANGES, FIRST_RETAINED_SEQUENCE, LAST_SNAPSHOT_SEQUENCE,
-    MEMBERSHIP, META, RAFT_POSITION, STATE, state_at,
+    META, RAFT_POSITION, STATE, state_at,
 };
 use super::{Durability, Error, Ledger, ScanOrder, WriteOps, proved_up_to_index, revocations};
-use crate::consensus::log_id_encoding::RaftStateAfterReset;
 use crate::ledger::AppliedEntryRecord;
 
 impl Ledger {
@@ -23,21 +22,6 @@ impl Ledger {
     ///
     /// If the ledger has no entry `to`, or the disk fails.
     pub async fn undo(&self, to: u64, position: Bytes) -> Result<(), Error> {
-        self.undo_with(to, position, None).await
-    }
-
-    /// Like `undo`, at the start of a new era with these members. Earlier versions, which do not know eras, refuse the
-    /// data directory from then on.
-    ///
-    /// # Errors
-    ///
-    /// As [`Ledger::undo`].
-    pub async fn undo_into(&self, to: u64, raft_state: &RaftStateAfterReset) -> Result<(), Error> {
-        self.options().data_dir().raise()?;
-        self.undo_with(to, raft_state.position.clone(), Some(raft_state.membership.clone())).await
-    }
-
-    async fn undo_with(&self, to: u64, position: Bytes, membership: Option<Bytes>) -> Result<(), Error> {
         let _paused = self.pause_commits().await;
         let generation = self.generation();
         let (database, mut ops) = (&generation.database, WriteOps::new());
@@ -93,9 +77,6 @@ impl Ledger {
         }
         if self.last_snapshot_sequence() > to {
             ops.delete(META, CHECKPOINT_VOTES);
-        }
-        if let Some(membership) = membership {
-            ops.put(META, MEMBERSHIP, membership);
         }
         self.write(ops, Durability::Synced).await?;
         self.rewind_state(state);

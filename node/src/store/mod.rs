@@ -48,7 +48,6 @@ mod history;
 mod id_pagination;
 mod ledger;
 mod ledger_truncation;
-#[path = "../compat/store/legacy_archive.rs"]
 mod legacy_archive;
 pub mod metrics;
 mod options;
@@ -65,6 +64,7 @@ mod writer;
 
 pub use block_cache_bypass::without_caching;
 pub use data_dir::{DataDir, MemberAndClusterId};
+pub(crate) use data_dir::{FORMAT_LEVEL_5, FORMAT_MIGRATED};
 pub use database::{
     ColumnFamilySpec, Database, DatabaseScrub, KeyValue, KeyValueIterator, ReadSnapshot, ScanOrder,
 };

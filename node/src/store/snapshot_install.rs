@@ -314,10 +314,6 @@ impl RestoredLedger {
     /// As [`Self::check`], against the ledger at that moment, which then stays in place.
     pub async fn install(self) -> Result<(), Error> {
         self.check()?;
-        // Record the level only now that other members have confirmed it: a leader alone must not raise it.
-        if let Some(level) = self.state.raised {
-            self.ledger.record_level(level)?;
-        }
         // The guard is bound first, so that it is dropped last.
         let Self { _staging_guard, ledger, generation, state, .. } = self;
         // Keep the database from here on: the generation file may be replaced even if this future is dropped.

@@ -109,7 +109,6 @@ impl RunningState {
         Report::of_cluster(
             &trust.at(self.view.epoch()).unwrap_or_else(|| (*trust).clone()),
             &queries,
-            &[],
             clock::now(),
         )
     }

@@ -117,7 +117,7 @@ impl LocalStatus {
             disk_bytes: disk.map(|(_, total)| total),
             disk_full_in_seconds: self.contact.space.full_in().map(|time| time.as_secs()),
             acknowledged: self.acknowledgements.all(clock::now()),
-            level: self.contact.ledger.highest_level(&self.contact.view).get().into(),
+            level: self.contact.ledger.level(&self.contact.view).get().into(),
             newest_level: FeatureLevel::NEWEST.get().into(),
             era: raft.era,
             epoch_before_until_millis: self.previous_epoch_deadline().map(Timestamp::millis),

@@ -7,7 +7,7 @@ use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 use fairpost_witness::epoch::next_view::next_start;
 
 use crate::history_replication::{HistoryReplicator, OpenDatabases};
-use crate::ledger::{EpochHandoverStage, EpochResponsibleForMail, InheritedMailStatus};
+use crate::ledger::{EpochResponsibleForMail, HandoverStage, InheritedMailStatus};
 
 /// Stands for a mail that no epoch has seen.
 const NEW_MAIL: ExchangeId = ExchangeId::new([0; 32]);
@@ -107,7 +107,7 @@ fn responsibility_of(engine: &OpenDatabases, now: Timestamp) -> Responsibility {
     let tenure = engine.ledger.tenure();
     let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
     let owner = tenure.owner(created);
-    if owner == EpochResponsibleForMail::Next || !matches!(tenure.stage(), EpochHandoverStage::Deciding) {
+    if owner == EpochResponsibleForMail::Next || !matches!(tenure.stage(), HandoverStage::Deciding) {
         return Responsibility::Ended(tenure.ends().map_or(now, |end| end.with));
     }
     if owner == EpochResponsibleForMail::This

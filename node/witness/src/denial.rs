@@ -8,7 +8,6 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ExchangeId, KeyId};
 use fairpost_proto::trust::Trust;
 
-use crate::epoch::tenure::HandoverStage;
 use crate::signing::engine::{SignedMessageRebuilder, Storage};
 use crate::signing::persistent_state::SigningState;
 
@@ -46,7 +45,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
             return Ok(Some(Doubt::Inherited));
         }
         // A server that cannot sign never closes its epoch, although the next one has taken over.
-        let has_epoch_ended = !matches!(storage.tenure().stage(), HandoverStage::Deciding);
+        let has_epoch_ended = storage.tenure().has_stopped();
         if self.has_forgotten(state) || has_epoch_ended && *state != SigningState::Open {
             return Ok(Some(Doubt::Forgotten));
         }

@@ -58,8 +58,6 @@ impl sealed::Unrestricted for fairpost_proto::leader_suspicion::Suspicion {}
 impl sealed::Unrestricted for fairpost_proto::leader_transfer::Transfer {}
 impl sealed::Unrestricted for fairpost_proto::log_entry::EntryHeader {}
 impl sealed::Unrestricted for fairpost_proto::proof_of_posting::PostingConfirmation {}
-impl sealed::Unrestricted for fairpost_proto::raft_log_reset::LogResetAnnouncement {}
-impl sealed::Unrestricted for fairpost_proto::raft_log_reset::ResetVote {}
 impl sealed::Unrestricted for fairpost_proto::server_identity_file::NodeCard {}
 
 /// A member's identity key.

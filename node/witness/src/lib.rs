@@ -15,7 +15,6 @@
 //! | [`quorums`] | when an import is complete, a revocation acknowledged, or a snapshot vouched for |
 //! | [`denial`] | when a server may answer that there is no verdict |
 //! | [`keys`] | that a member's keys sign nothing else |
-//! | [`compat`] | the hand-over of levels 2 and 3 |
 
 /// Whether a test of the simulation has disabled one of these rules for this member. Always `false` in the product.
 macro_rules! is_disabled {
@@ -28,7 +27,6 @@ macro_rules! is_disabled {
     }};
 }
 
-pub mod compat;
 pub mod denial;
 pub mod direct;
 pub mod epoch;

@@ -190,26 +190,6 @@ tests:
       - eval_time: 16m
         alertname: FairpostDirectVerdicts
         exp_alerts: []
-  # The log was reset; a restarting server briefly reports era 0.
-  - interval: 1m
-    input_series:
-      - {series: 'fairpost_era{job="fairpost", instance="n1"}', values: '1x70 0 1x19 2x120'}
-      - {series: 'fairpost_era{job="fairpost", instance="n2"}', values: '1x210'}
-    alert_rule_test:
-      - eval_time: 80m
-        alertname: FairpostNewEra
-        exp_alerts: []
-      - eval_time: 100m
-        alertname: FairpostNewEra
-        exp_alerts:
-          - exp_labels: {job: fairpost, severity: critical}
-            exp_annotations:
-              description: "The cluster made no progress although a quorum was available. It has reset its Raft log and started era 2."
-              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnewera"
-              summary: "fairpost stalled, and has reset its Raft log"
-      - eval_time: 200m
-        alertname: FairpostNewEra
-        exp_alerts: []
   # A snapshot contradicts the ledger.
   - interval: 15s
     input_series:

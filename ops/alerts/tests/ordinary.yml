@@ -42,10 +42,9 @@ tests:
       - {series: 'fairpost_start_time_seconds{job="fairpost", instance="n1"}', values: '-86400x4 stale _x4 300x10'}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{severity="critical", alertstate="firing"}[10m])', eval_time: 10m, exp_samples: []}
-  # Patch day, for an owner who scrapes only one server. The cluster has reset its log long ago.
+  # Patch day, for an owner who scrapes only one server.
   - interval: 30s
     input_series:
-      - {series: 'fairpost_era{job="fairpost", instance="n1"}', values: '1x10 stale _x6 0 1x20'}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{severity="critical", alertstate="firing"}[19m])', eval_time: 19m, exp_samples: []}
   # Patch day at the gateway: it reboots, and then its database, for four minutes each. Postfix and the scanner restart.
@@ -91,8 +90,8 @@ tests:
       - {series: 'fairpost_gateway_scans_total{job="mail-gateway", instance="g1", result="clean"}', values: '9x120'}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{severity="critical", alertstate="firing"}[80m])', eval_time: 80m, exp_samples: []}
-  # A key refresh: n1 signs first, and n4 is a minute and a half late. The new epoch elects a leader and begins with
-  # era 0, and the old one is archived, which takes a second copy of the ledger for ten minutes.
+  # A key refresh: n1 signs first, and n4 is a minute and a half late. The new epoch elects a leader, and the old
+  # one is archived, which takes a second copy of the ledger for ten minutes.
   - interval: 30s
     input_series:
       - {series: 'fairpost_quorum{job="fairpost", instance="n1"}', values: '3x80'}
@@ -103,7 +102,6 @@ tests:
       - {series: 'fairpost_signing{job="fairpost", instance="n3"}', values: '1x6 0 1x72'}
       - {series: 'fairpost_signing{job="fairpost", instance="n4"}', values: '1x6 0x2 1x70'}
       - {series: 'fairpost_has_leader{job="fairpost", instance="n1"}', values: '1x6 0 1x72'}
-      - {series: 'fairpost_era{job="fairpost", instance="n1"}', values: '1x6 0x73'}
       - {series: 'fairpost_history_fewest_holders{job="fairpost", instance="n1"}', values: '4x6 0x19 4x53'}
       - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '12e9x8 12e9-200e6x19 12e9x51'}
       - {series: 'fairpost_disk_size_bytes{job="fairpost", instance="n1"}', values: '20e9x80'}

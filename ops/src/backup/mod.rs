@@ -26,12 +26,10 @@
 //! - No member decides what a backup has (`a_backup_asks_every_member`).
 //! - Damage costs at most the proofs that it hits, and none that a server has (`a_damaged_file_costs_only_its_proofs`,
 //!   `a_save_refills_any_lost_file`).
-//! - A restore leaves out no readable record of an epoch that will not run again, unless it is told to
-//!   (`stale_share_copies_lose_no_epoch_silently`).
+//! - A restore refuses a backup with an epoch that would not run again (`stale_share_copies_recover_nothing`).
 //! - A save checks every digest, but verifies each file's signatures once (`only_a_save_trusts_an_earlier_check`).
 //! - Saving deletes no file. An interrupted save resumes on the next run ([`BackupWriter`]).
 
-mod abandoned;
 mod checked_json;
 mod contents;
 mod download;
@@ -65,9 +63,9 @@ use fairpost_node::store;
 use fairpost_proto::evidence_log;
 use fairpost_proto::ids::{ClusterId, ExchangeId};
 
+use crate::reconfiguration::STALE_SHARES_ADVICE;
 use crate::{evidence, settings};
 
-pub use abandoned::AbandonedEpochs;
 pub use download::DownloadedFile;
 pub use lost_proofs::LostProofs;
 pub use mail_outcomes_file::count_unlogged_verdicts;
@@ -75,9 +73,7 @@ pub use old_data::OldData;
 pub use proof::proof;
 pub use render::{listed, saved_lines, table};
 pub(crate) use restore::lock_data_directory;
-pub use restore::{
-    RestoreOptions, RestoreSummary, Restored, Tolerance, restore, restore_as, restore_intact, restore_with,
-};
+pub use restore::{RestoreSummary, Restored, Tolerance, restore, restore_intact, restore_with};
 pub use revocations::{VerifiedRevocations, save_revocations};
 pub use save::{BackupWriter, SavedEpoch};
 pub use segments::{LogSegment, parts};
@@ -192,12 +188,11 @@ pub enum Error {
     Diverged { path: PathBuf },
     /// The server follows an earlier epoch than the backup's last.
     #[error(
-        "nothing was restored, because this server was set up with an older or another trust file than the backup's.\n\
-         {0}In a recovery, set the server up again with the newest cluster.trust. If only older key shares are left, \
-         or the cluster has already been recovered without these epochs, read \
-         docs/operating/recovery.md#only-stale-share-backups-are-left, and add --abandon-later-epochs"
+        "nothing was restored: {} has epoch {epoch}, which this server's trust file lacks. Set the server up again \
+         with the newest cluster.trust. {STALE_SHARES_ADVICE}",
+        path.display()
     )]
-    LaterEpochs(Box<AbandonedEpochs>),
+    LaterEpoch { path: PathBuf, epoch: u32 },
     /// The backup does not prove a mail's verdict.
     #[error("the backup has no proof of mail {exchange}: {reason}")]
     NoProof { exchange: ExchangeId, reason: String },

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use fairpost_node::config::Config;
 use fairpost_node::history_replication::completeness;
+use fairpost_node::reconfiguration::directory_layout::later_epochs;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_node::store::{DataDir, EpochImportStatus, MemberAndClusterId, MemoryBudget, PastEpochStore};
 use fairpost_proto::cluster_config::View;
@@ -17,25 +18,17 @@ use fairpost_proto::trust::Trust;
 
 use super::contents::{Contents, SignatureCheck};
 use super::import::Import;
+use super::mail_outcomes_file::is_verdict_file;
 use super::revocations::REVOCATIONS_FILE;
-use super::segments::{TRUST_FILE, parse_file_name};
+use super::segments::{TRUST_FILE, evidence_files, file_name, parse_file_name};
 use super::subdirectories::{is_post_rollback_directory, unmerged_backups, with_nested_backups};
-use super::{AbandonedEpochs, DAMAGED, Error, OldData, revocations, verify};
+use super::{DAMAGED, Error, OldData, revocations, verify};
 use crate::evidence::{IncompleteEpoch, Progress};
 use crate::{local_servers, settings};
 
-/// Stands for the size of the last log before abandoned epochs. No copy reaches it, so that epoch stays partial, and
-/// the server rules out no verdict that they may have.
+/// What releases up to 0.8.0 stored as the size of the last log before abandoned epochs. No copy reaches it, so that
+/// epoch stays partial, and the server rules out no verdict that they may have.
 const ABANDONED_LOG_SIZE: u64 = u64::MAX;
-
-#[derive(Clone, Copy, Debug)]
-pub struct RestoreOptions<'a> {
-    /// An old data directory, from which further proofs are taken.
-    pub data: Option<&'a Path>,
-    pub tolerance: Tolerance,
-    /// Whether to go on without the records of epochs that will not run again.
-    pub abandons_later_epochs: bool,
-}
 
 /// Which damage to the backup a restore accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +52,6 @@ pub struct Restored {
     pub gaps: Vec<IncompleteEpoch>,
     /// The subdirectories that were not restored, and may have more.
     pub unmerged: Vec<PathBuf>,
-    pub abandoned: Option<AbandonedEpochs>,
 }
 
 /// What was restored.
@@ -116,28 +108,14 @@ pub fn restore_intact(
     tolerance: Tolerance,
     progress: Progress<'_>,
 ) -> Result<Restored, Error> {
-    restore_as(folder, config, RestoreOptions { data, tolerance, abandons_later_epochs: false }, progress)
-}
-
-/// Like [`restore_intact`], with all options.
-///
-/// # Errors
-///
-/// As [`restore_intact`].
-pub fn restore_as(
-    folder: &Path,
-    config: &Path,
-    RestoreOptions { data, tolerance, abandons_later_epochs }: RestoreOptions<'_>,
-    progress: Progress<'_>,
-) -> Result<Restored, Error> {
     if is_post_rollback_directory(folder) {
         return Err(Error::Diverged { path: folder.to_owned() });
     }
     let first_config = Config::load_from_outside(config).map_err(settings::Error::from)?;
     let newest_config = local_servers::newest_paths(config)?;
     let folders = with_nested_backups(folder);
-    let EpochAlignment { server_trust, backup_trust, epoch, diverges_at } =
-        EpochAlignment::of(&newest_config, &folders)?;
+    let EpochAlignment { trust: backup_trust, epoch, is_joining } =
+        EpochAlignment::of(&newest_config, &folders, data)?;
     // Verification fills the first half of the progress bar.
     let report_verification =
         |_: &str, done: u64, total: u64| progress("restoring the backup", done / 2, total);
@@ -155,29 +133,26 @@ pub fn restore_as(
     if let Some(found) = backups.iter().find_map(Contents::other_cluster) {
         return Err(Error::Invalid(format!("it is a backup of cluster {found}")));
     }
-    let abandoned = diverges_at
-        .map(|first_epoch| AbandonedEpochs::find(&server_trust, first_epoch, &backups))
-        .transpose()?
-        .flatten();
-    if let Some(abandoned) =
-        abandoned.as_ref().filter(|abandoned| abandoned.has_records() && !abandons_later_epochs)
-    {
-        return Err(Error::LaterEpochs(Box::new(abandoned.clone())));
+    for backup in backups.iter().filter(|_| is_joining) {
+        // The names tell the epoch even if the trust file and the manifest are lost.
+        let epochs_in_names = evidence_files(&backup.folder)?.into_iter().filter_map(epoch_of);
+        let last_epoch = epochs_in_names.fold(backup.manifest.epoch, u32::max);
+        if last_epoch >= epoch {
+            return Err(Error::LaterEpoch { path: backup.folder.clone(), epoch: last_epoch });
+        }
     }
-    let first_abandoned_epoch = abandoned.as_ref().map(|abandoned| *abandoned.epochs.start());
     let mut restored = Restored::default();
     for backup in &backups {
-        restored.problems.extend(check_damage(backup, tolerance, first_abandoned_epoch)?);
+        restored.problems.extend(check_damage(backup, tolerance)?);
     }
     restored
         .problems
         .extend(has_no_evidence.then(|| format!("the evidence files of {} are missing", folder.display())));
-    if epochs.first().is_some_and(|oldest| *oldest >= epoch) && abandoned.is_none() {
+    if epochs.first().is_some_and(|oldest| *oldest >= epoch) {
         return Err(Error::Nothing { epoch });
     }
 
-    let (trust, epoch) =
-        first_abandoned_epoch.map_or((&backup_trust, epoch), |from| (&server_trust, from.min(epoch)));
+    let trust = &backup_trust;
     let _data_lock = lock_data_directory(&newest_config, trust)?;
     let history = PastEpochStore::open_scrubbed(
         &first_config.data,
@@ -185,11 +160,6 @@ pub fn restore_as(
         &first_config.name,
         trust,
     )?;
-    // Record this before the import, so that an interrupted restore leaves no epoch that appears complete.
-    if abandoned.as_ref().is_some_and(|abandoned| abandoned.has_records() || abandoned.has_lost_files) {
-        history.expect_log_size(epoch.saturating_sub(1), ABANDONED_LOG_SIZE)?;
-        epochs.insert(epoch.saturating_sub(1));
-    }
     let total: u64 = backups.iter().map(Contents::record_count).sum();
     let report_progress = |done: u64| progress("restoring the backup", (total + done.min(total)) / 2, total);
     let mut import = Import::new(&history, trust, &report_progress);
@@ -219,23 +189,23 @@ pub fn restore_as(
     }
     history.database().flush_logs()?;
     restored.unmerged = unmerged_backups(folder).into_iter().filter(|path| !folders.contains(path)).collect();
-    Ok(Restored { abandoned, ..restored })
+    Ok(restored)
+}
+
+/// The epoch in a name that `backup save` has given.
+fn epoch_of(path: PathBuf) -> Option<u32> {
+    let (epoch, first_leaf) = parse_file_name(&file_name(&path));
+    epoch.filter(|_| first_leaf.is_some() || is_verdict_file(&path))
 }
 
 /// Fails if the backup has more damage than `tolerance` allows. Otherwise, returns a line for each problem.
-fn check_damage(
-    backup: &Contents<'_>,
-    tolerance: Tolerance,
-    first_abandoned_epoch: Option<u32>,
-) -> Result<Vec<String>, Error> {
+fn check_damage(backup: &Contents<'_>, tolerance: Tolerance) -> Result<Vec<String>, Error> {
     let path = backup.folder.clone();
     let trust = backup.trust;
-    if backup.manifest.epoch > trust.view().epoch() && first_abandoned_epoch.is_none() {
+    if backup.manifest.epoch > trust.view().epoch() {
         return Err(Error::OldTrust { path: path.join(TRUST_FILE), epoch: backup.manifest.epoch });
     }
-    let is_restored =
-        |name: &&String| first_abandoned_epoch.is_none_or(|from| parse_file_name(name).0 < Some(from));
-    let unknown_view_file = backup.file_of_unknown_view.as_ref().filter(is_restored);
+    let unknown_view_file = backup.file_of_unknown_view.as_ref();
     if let Some(lost) = backup.lost_files.iter().find(|lost| Some(&lost.name) == unknown_view_file) {
         return Err(Error::Invalid(format!("{}: {}", lost.name, lost.damage.as_deref().unwrap_or_default())));
     }
@@ -367,20 +337,20 @@ pub(crate) fn lock_data_directory(config: &Config, trust: &Trust) -> Result<Data
 
 /// How a server's epochs relate to those of a backup.
 struct EpochAlignment {
-    /// The newest trust file that the server has.
-    server_trust: Trust,
     /// The trust file for the backup's files. It may have epochs that the server has not heard of.
-    backup_trust: Trust,
+    trust: Trust,
     /// The server's epoch, also if that has not begun yet.
     epoch: u32,
-    /// From this epoch on, the server's cluster runs other epochs than any in the backup.
-    diverges_at: Option<u32>,
+    /// Whether that epoch has yet to begin, as far as any trust file shows.
+    is_joining: bool,
 }
 
 impl EpochAlignment {
-    /// Compares the server's epochs with the backups'. `joining::due` tells what the server still waits for: a change
-    /// that admits it, the start of its epoch, or nothing.
-    fn of(config: &Config, folders: &[PathBuf]) -> Result<Self, Error> {
+    /// Compares the server's epochs with those of the backups and of an old `data` directory. `joining::due` tells what
+    /// the server still waits for: a change that admits it, the start of its epoch, or nothing.
+    ///
+    /// Fails if they have an epoch that the server's cluster will not run.
+    fn of(config: &Config, folders: &[PathBuf], data: Option<&Path>) -> Result<Self, Error> {
         let stage = joining::due(config).map_err(|error| Error::Server(error.to_string()))?;
         let (server_trust, epoch) = match &stage {
             JoinStage::Epoch(trust, change) => (trust.clone(), change.change().epoch()),
@@ -394,21 +364,28 @@ impl EpochAlignment {
             (0..=server_trust.view().epoch().min(other.view().epoch()))
                 .find(|epoch| digest(&server_trust, *epoch) != digest(other, *epoch))
         };
-        let trust_files =
-            folders.iter().filter_map(|folder| settings::read_trust(&folder.join(TRUST_FILE)).ok());
-        let trust_files = trust_files.filter(|trust| trust.cluster() == server_trust.cluster());
-        let newer_or_forked = trust_files.filter(|trust| !server_trust.continues(trust));
-        let backup_trust =
-            newer_or_forked.max_by_key(|trust| trust.view().epoch()).unwrap_or_else(|| server_trust.clone());
         // A member that lags, or joins late, gets the later epochs from its peers.
-        let follows_backup = match &stage {
+        let follows = |other: &Trust| match &stage {
             JoinStage::Nothing => true,
             JoinStage::Change(_) => false,
             JoinStage::Epoch(_, change) => {
-                backup_trust.at(epoch).is_some_and(|trust| change.change().leads_to(&trust))
+                other.at(epoch).is_some_and(|trust| change.change().leads_to(&trust))
             }
         };
-        let diverges_at = first_different_epoch(&backup_trust).or((!follows_backup).then_some(epoch));
-        Ok(Self { server_trust, backup_trust, epoch, diverges_at })
+        let old_epochs = data.into_iter().flat_map(later_epochs).map(|(_, directory)| directory);
+        let mut trust = server_trust.clone();
+        for path in folders.iter().cloned().chain(old_epochs) {
+            let Ok(other) = settings::read_trust(&path.join(TRUST_FILE)) else { continue };
+            if other.cluster() != server_trust.cluster() || server_trust.continues(&other) {
+                continue;
+            }
+            if let Some(epoch) = first_different_epoch(&other).or((!follows(&other)).then_some(epoch)) {
+                return Err(Error::LaterEpoch { path, epoch });
+            }
+            if other.view().epoch() > trust.view().epoch() {
+                trust = other;
+            }
+        }
+        Ok(Self { is_joining: trust.view().epoch() < epoch, trust, epoch })
     }
 }

@@ -123,16 +123,6 @@ fn verify_file(folder: &Path, trust: &Trust) -> Result<Option<VerifiedRevocation
     }))
 }
 
-/// How many of the backup's valid revocations no view in `trust` authorizes.
-pub(super) fn count_unknown_to(backup: &Contents<'_>, trust: &Trust) -> Result<usize, Error> {
-    let mut list = read_if_intact(&backup.folder)?.unwrap_or_default();
-    list.retain(|certificate, revocation| {
-        let is_valid = |trust| authorized_in(trust, certificate, &revocation.approved).is_some();
-        !is_valid(trust) && is_valid(backup.trust)
-    });
-    Ok(list.len())
-}
-
 /// Adds the backup's revocations to those that the epoch with the directory `data` inherits, and returns how many. They
 /// must be valid by the server's `trust`, or other members would reject its whole list.
 pub(super) fn restore(backup: &Contents<'_>, trust: &Trust, data: &Path) -> Result<Option<usize>, Error> {

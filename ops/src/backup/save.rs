@@ -331,8 +331,8 @@ impl<'a> BackupWriter<'a> {
         let log_result = Box::pin(files.continue_log(member, size)).await;
         let replicas = &self.replicas;
         let name = member.name.as_str();
-        // Skip the records of a server that has no history service, or is down and would only time out again.
-        if replicas.predates_history(name) || log_result.is_err() && !replicas.supports_history(name) {
+        // Skip the records of a server that is down and would only time out again.
+        if log_result.is_err() && !replicas.has_answered(name) {
             return log_result;
         }
         match Box::pin(files.add_records(member, false)).await {

@@ -10,7 +10,7 @@ use anyhow::anyhow;
 use clap::Parser;
 use fairpost_node::keys::atomic_file;
 use fairpost_ops::backup::Error::RolledBack;
-use fairpost_ops::backup::{self, BackupWriter, RestoreOptions, RestoreSummary, Restored, Tolerance};
+use fairpost_ops::backup::{self, BackupWriter, RestoreSummary, Restored, Tolerance};
 use fairpost_ops::cluster::Cluster;
 use fairpost_ops::{evidence, member, operator, settings};
 use fairpost_proto::ids::ExchangeId;
@@ -96,11 +96,6 @@ pub(crate) enum Backup {
         /// Go on if the backup's revocations are damaged or missing. Revoked keys may then work again.
         #[arg(long)]
         accept_lost_revocations: bool,
-        /// Go on although the backup has later epochs than the server's trust file, as with stale backups of the key
-        /// shares. The cluster never serves their proofs, and their changes are undone: removed operators and CAs are
-        /// trusted again. Run without this option first, to see which.
-        #[arg(long)]
-        abandon_later_epochs: bool,
         /// The backup directory.
         folder: PathBuf,
     },
@@ -123,10 +118,10 @@ pub(crate) enum Backup {
         #[arg(value_parser = parse_exchange)]
         exchange: ExchangeId,
     },
-    /// Write the trust file of an earlier epoch from a backup, for a recovery with stale backups of the key shares.
+    /// Write the trust file of an earlier epoch from a backup.
     #[command(after_help = "Example:\n  fairpostctl backup trust --epoch 2 --out epoch-2.trust /backup/post")]
     Trust {
-        /// The epoch of the key shares, as `share check` prints it.
+        /// The epoch.
         #[arg(long, value_name = "NUMBER")]
         epoch: u32,
         /// The new file to write.
@@ -183,18 +178,13 @@ impl RunCommand for Backup {
                     return Ok(DEGRADED.into());
                 }
             }
-            Self::Restore { config, data, accept_lost_revocations, abandon_later_epochs, folder } => {
+            Self::Restore { config, data, accept_lost_revocations, folder } => {
                 let tolerance = if accept_lost_revocations {
                     Tolerance::LostEvidenceAndRevocations
                 } else {
                     Tolerance::LostEvidence
                 };
-                let options = RestoreOptions {
-                    data: data.as_deref(),
-                    tolerance,
-                    abandons_later_epochs: abandon_later_epochs,
-                };
-                let restored = backup::restore_as(&folder, &config, options, &draw);
+                let restored = backup::restore_intact(&folder, data.as_deref(), &config, tolerance, &draw);
                 bar.clear();
                 return show_restored(&restored?);
             }
@@ -225,17 +215,11 @@ fn write_new(path: &Path, mode: u32, content: &[u8]) -> anyhow::Result<()> {
 /// Prints a restore's result. It is incomplete also if subdirectories were not restored (`unmerged`), or a server's old
 /// data directory (`old_data`) may still have proofs that exist nowhere else.
 fn show_restored(
-    Restored { summary, old_data, problems, gaps, unmerged, abandoned }: &Restored,
+    Restored { summary, old_data, problems, gaps, unmerged }: &Restored,
 ) -> anyhow::Result<ExitCode> {
     problems.iter().try_for_each(|problem| print(&format!("{problem}\n")))?;
     if summary.salvaged > 0 {
         print(&format!("{} records of the damaged files still verify\n", summary.salvaged))?;
-    }
-    if let Some(abandoned_epochs) = abandoned {
-        print(&format!(
-            "{abandoned_epochs}KEEP the backup as it is, and give the nightly job a new directory: see \
-             docs/operating/recovery.md#only-stale-share-backups-are-left\n"
-        ))?;
     }
     gaps.iter().try_for_each(|gap| print(&gap.line(false)))?;
     if !gaps.is_empty() {
@@ -253,7 +237,7 @@ fn show_restored(
         }
     }
     print(&backup::unmerged_lines(unmerged))?;
-    let is_complete = problems.is_empty() && gaps.is_empty() && unmerged.is_empty() && abandoned.is_none();
+    let is_complete = problems.is_empty() && gaps.is_empty() && unmerged.is_empty();
     Ok(if is_complete && !old_data.as_ref().is_some_and(|old| old.is_needed()) { 0 } else { DEGRADED }.into())
 }
 

@@ -27,7 +27,7 @@ pub(crate) enum Ca {
         #[arg(long, default_value = "Fairpost development CA")]
         name: String,
         /// Name-constrain the CA to this mail domain, or with a leading dot to its subdomains; it is trusted for no
-        /// other address. Repeatable. Requires feature level 2.
+        /// other address. Repeatable.
         #[arg(long = "domain", value_name = "DOMAIN", value_parser = parse_domain)]
         domains: Vec<String>,
     },

@@ -117,8 +117,7 @@ pub(crate) enum ReconfigurationCommand {
         /// Remove members even if too few others store the past epochs. Data that only they have may be lost.
         #[arg(long)]
         force: bool,
-        /// Recover although a quorum of the old servers still runs, or one of a later epoch. A mail can then get two
-        /// verdicts.
+        /// Recover although a quorum of the old servers still runs. A mail can then get two verdicts.
         #[arg(long)]
         ignore_old_servers: bool,
         /// How long to wait for servers, in seconds.
@@ -323,6 +322,15 @@ impl RunCommand for ReconfigurationCommand {
 fn trust_for(files: &ClusterFileArgs, change: &ApprovedChange) -> anyhow::Result<Trust> {
     let trust = settings::read_trust(&files.with_env_defaults().trust_path()?)?;
     let replaced_epoch = change.change().epoch() - 1;
+    let has_other_successor =
+        trust.at(replaced_epoch + 1).is_some_and(|next| !change.change().leads_to(&next));
+    if has_other_successor && change.change().loss().is_some() && trust.cluster() == change.change().cluster()
+    {
+        return Err(anyhow!(
+            "this recovery continues epoch {replaced_epoch}, but your trust file has a later one. {}",
+            reconfiguration::STALE_SHARES_ADVICE
+        ));
+    }
     if replaced_epoch <= trust.view().epoch() {
         return Ok(trust);
     }

@@ -14,8 +14,7 @@ use fairpost_ops::retire_epoch::{self, RetirementOptions};
 use fairpost_ops::system_service::SystemService;
 
 use crate::RunCommand;
-use crate::cli::{ERROR, ExitError, ProgressBar, TEMPORARY_FAILURE, print, run_uninterrupted};
-use crate::commands::backup::served_exchanges_text;
+use crate::cli::{ExitError, print, run_uninterrupted};
 
 /// Set up and start a new server, or retire an old epoch on one.
 #[derive(Debug, Parser)]
@@ -79,14 +78,13 @@ pub(crate) enum Node {
         /// The approved proposal to install first, or the approved change in a disaster recovery.
         file: Option<PathBuf>,
     },
-    /// Normally not needed: epochs retire automatically. With --force, abandon an epoch that has no quorum to transfer
+    /// Normally not needed: epochs retire automatically. Abandon an epoch that has no quorum to transfer
     /// its pending mails.
     #[command(
         after_help = "Example:\n  fairpostctl node retire --config /etc/fairpost/n1/fairpostd.toml --epoch 0 \
         --force\n\n\
-        With --force, run it on every current member, as the server's user and while the server is stopped.\n\n\
-        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the epoch has not transferred its pending mails, or is not \
-        archived yet."
+        Run it on every current member, as the server's user and while the server is stopped.\n\n\
+        Exit codes: 0 done, 1 error, 64 wrong usage."
     )]
     Retire {
         /// The configuration file that the member's systemd unit uses.
@@ -96,7 +94,7 @@ pub(crate) enum Node {
         #[arg(long, value_name = "NUMBER")]
         epoch: u32,
         /// Retire the epoch even if it has not transferred its pending mails, which may then never get a verdict.
-        #[arg(long)]
+        #[arg(long, required_unless_present_any = ["even_so", "dry_run"])]
         force: bool,
         /// Deprecated alias of --force.
         #[arg(long)]
@@ -104,9 +102,6 @@ pub(crate) enum Node {
         /// Only report whether the epoch can be retired. Nothing is changed.
         #[arg(long)]
         dry_run: bool,
-        /// A directory written by `fairpostctl backup save`. It is restored if the member has not archived the epoch
-        /// yet.
-        backup: Option<PathBuf>,
     },
 }
 
@@ -150,15 +145,12 @@ impl RunCommand for Node {
                 SystemService::new(&name)?.start(file.as_deref())?;
                 print(&format!("{name} is running\n"))?;
             }
-            Self::Retire { config, epoch, force, even_so: deprecated_force, dry_run, backup } => {
-                let force = force || deprecated_force;
-                retire(&RetirementOptions {
-                    config: &config,
-                    epoch,
-                    backup: backup.as_deref(),
-                    force,
-                    dry_run,
-                })?;
+            Self::Retire { config, epoch, dry_run, .. } => {
+                retire_epoch::retire(&RetirementOptions { config: &config, epoch, dry_run })?;
+                let state = if dry_run { "can be" } else { "is" };
+                print(&format!(
+                    "epoch {epoch} {state} retired on this member, without the transfer of its pending mails\n"
+                ))?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -187,30 +179,4 @@ fn init(options: &InitOptions, joins: Option<&JoinMode>) -> anyhow::Result<()> {
         let _ = writeln!(io::stderr(), "evidence reader {reader}");
     }
     Ok(())
-}
-
-fn retire(options: &RetirementOptions<'_>) -> anyhow::Result<()> {
-    let bar = ProgressBar::default();
-    let draw = |label: &str, done: u64, total: u64| bar.draw(label, done, total);
-    let retired = retire_epoch::retire(options, operator::now(), &draw);
-    bar.clear();
-    let restored = retired.map_err(|error| {
-        let is_too_early =
-            matches!(error, retire_epoch::Error::TooEarly(_) | retire_epoch::Error::NotArchived(_));
-        ExitError::new(if is_too_early { TEMPORARY_FAILURE } else { ERROR }, error)
-    })?;
-    let epoch = options.epoch;
-    let restored = restored.as_ref().map(served_exchanges_text).unwrap_or_default();
-    Ok(print(&match (options.dry_run, options.force) {
-        (true, _) => format!("epoch {epoch} can be retired on this member\n"),
-        (false, true) => {
-            format!(
-                "{restored}epoch {epoch} is retired on this member, which no longer waits for the transfer of its \
-                pending mails\n"
-            )
-        }
-        (false, false) => format!(
-            "{restored}epoch {epoch} will be retired automatically: no action is needed on this member\n"
-        ),
-    })?)
 }

@@ -95,15 +95,6 @@ pub(crate) struct ParameterArgs {
     /// How long signed statements are retained after the verdict, in seconds [default: 78883200, which is 913 days].
     #[arg(long, value_name = "SECONDS")]
     retention_s: Option<u64>,
-    /// The feature level, which selects the rules for validating user certificates. Older versions can join a cluster
-    /// at level 1 [default: the highest].
-    #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
-    level: Option<FeatureLevel>,
-}
-
-fn parse_level(text: &str) -> Result<FeatureLevel, String> {
-    let out_of_range = || format!("expected {} to {}", FeatureLevel::FIRST, FeatureLevel::NEWEST);
-    text.parse().ok().and_then(FeatureLevel::new).ok_or_else(out_of_range)
 }
 
 impl RunCommand for ClusterProposalCommand {
@@ -140,7 +131,7 @@ impl ParameterArgs {
             grace: self.grace_ms.map_or(default.grace, Span::from_millis),
             shortest_lifetime: self.shortest_lifetime_s.map_or(default.shortest_lifetime, Span::from_seconds),
             longest_lifetime: self.longest_lifetime_s.map_or(default.longest_lifetime, Span::from_seconds),
-            feature_level: self.level.unwrap_or(FeatureLevel::NEWEST).get(),
+            feature_level: FeatureLevel::NEWEST.get(),
             retention: self.retention_s.map_or(default.retention, Span::from_seconds),
         }
     }

@@ -89,6 +89,9 @@ impl RunCommand for Upgrade {
                     error @ Error::Refused(_) => ExitError::new(TEMPORARY_FAILURE, error).into(),
                     error => anyhow::Error::from(error),
                 })?;
+                // A change may have begun meanwhile.
+                let report = block_on(Report::ask(&cluster))??;
+                report.check_no_change(&ignored_members).map_err(|error| ExitError::new(DEGRADED, error))?;
                 print(&format!("the cluster is at feature level {new_level}\n"))?;
                 Ok(ExitCode::SUCCESS)
             }

@@ -283,11 +283,6 @@ async fn open_stream(
                     tonic::Code::PermissionDenied
                     | tonic::Code::Unauthenticated
                     | tonic::Code::InvalidArgument => Error::Refused { node: node(), reason },
-                    tonic::Code::Unimplemented => {
-                        let reason =
-                            format!("the server runs a version that has no evidence export ({reason})");
-                        Error::Refused { node: node(), reason }
-                    }
                     tonic::Code::FailedPrecondition => Error::Lacks { node: node(), reason },
                     _ => Error::Unreached { node: node(), reason },
                 }

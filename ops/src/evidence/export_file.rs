@@ -124,7 +124,6 @@ impl ExportFile {
             return Err(invalid_log("the log does not start with a header".into()));
         };
         let lacks_log = |reason: String| Err(Error::Lacks { node: node.to_owned(), reason });
-        // Versions before 0.2.0 give the log of the epoch at their port, whichever was asked for.
         if found.cluster == trust.cluster() && found.epoch != self.epoch {
             return lacks_log(format!("the server sent epoch {}, not {}", found.epoch, self.epoch));
         }

@@ -12,7 +12,6 @@ use crate::cluster::{Cluster, OperatorKeyRejected};
 /// Which past epochs each current member claims to store.
 pub(crate) struct EpochReplicas<'c> {
     trust: &'c Trust,
-    /// Versions before 0.2.0 report no holdings.
     responses: Vec<(&'c Member, Result<Option<Holdings>, String>)>,
     /// The sizes of their running logs.
     log_sizes: Vec<Option<u64>>,
@@ -68,7 +67,7 @@ impl<'c> EpochReplicas<'c> {
     }
 
     /// The epoch's own members at their addresses in that epoch, except those already asked. This reaches removed
-    /// members, and versions before 0.2.0.
+    /// members.
     pub(crate) fn former_members(&self, epoch: u32) -> Vec<&'c Member> {
         let was_asked = |former: &Member| {
             self.responses.iter().any(|(member, response)| match response {
@@ -83,14 +82,9 @@ impl<'c> EpochReplicas<'c> {
         members.filter(|former| !was_asked(former)).collect()
     }
 
-    /// Whether this member has answered, and runs a version that holds past epochs.
-    pub(crate) fn supports_history(&self, name: &str) -> bool {
+    /// Whether this member has answered.
+    pub(crate) fn has_answered(&self, name: &str) -> bool {
         self.responses.iter().any(|(member, response)| member.name == name && matches!(response, Ok(Some(_))))
-    }
-
-    /// Whether this member has answered, and runs a version before 0.2.0.
-    pub(crate) fn predates_history(&self, name: &str) -> bool {
-        self.responses.iter().any(|(member, response)| member.name == name && matches!(response, Ok(None)))
     }
 
     /// The current members that did not answer, and why.

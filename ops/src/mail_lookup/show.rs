@@ -9,7 +9,6 @@ use serde::Serialize;
 
 use super::{VERSION, stage_name, verdict_name};
 use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
-use crate::evidence::EpochReplicas;
 use crate::misbehavior::{UnreachableServer, printable, successful_responses, unreachable_servers};
 
 /// Serialised, the JSON form of `fairpostctl exchange show`.
@@ -131,21 +130,12 @@ pub async fn show(
     exchange: &ExchangeId,
     with_addresses: bool,
 ) -> Result<MailStatusReport, OperatorKeyRejected> {
-    let mut responses = query_members(cluster, exchange, with_addresses).await?;
+    let responses = query_members(cluster, exchange, with_addresses).await?;
     let newest_epoch = cluster.view().epoch();
     if newest_epoch == 0
         || successful_responses(&responses).any(|(_, details)| details.stage() > ExchangeStage::Unknown)
     {
         return Ok(MailStatusReport::new(cluster.view(), exchange, &responses));
-    }
-    // Versions before 0.2.0 search only their own epoch, and don't say so.
-    let replicas = EpochReplicas::query(cluster).await?;
-    for (node, response) in &mut responses {
-        if let Ok(details) = response
-            && !replicas.supports_history(node)
-        {
-            details.missing_epochs = (0..newest_epoch).collect();
-        }
     }
     let mut report = MailStatusReport::new(cluster.view(), exchange, &responses);
     // The servers of an epoch that no member holds may still run.

@@ -235,7 +235,7 @@ async fn reshare_and_sign_view(
         (None, None) => signing_request::first_request(options, &signers, &shares, key)?,
     };
     signing_request::store(options, &request)?;
-    Box::pin(end_epoch(options, old_servers, request, key)).await
+    Box::pin(end_epoch(options, old_servers, request)).await
 }
 
 /// The result, if the change's epoch is running already. The old servers can't be asked to sign then, because their
@@ -348,6 +348,6 @@ async fn has_inherited_revocations(server: &ServerConnection, epoch: u32) -> boo
     let request = ListRevokedRequest { epoch, only_inherited: true, known: Vec::new() };
     match server.handover_client.clone().list_revoked(request_with_timeout(request)).await {
         Ok(response) => response.get_ref().is_complete,
-        Err(status) => matches!(status.code(), Code::Unimplemented | Code::PermissionDenied),
+        Err(status) => status.code() == Code::PermissionDenied,
     }
 }

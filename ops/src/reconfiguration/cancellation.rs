@@ -13,7 +13,6 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::reinstatement::{self, Reinstatement};
 use fairpost_proto::trust::Trust;
 use futures::future::join_all;
-use tonic::Code;
 
 use super::apply::Error;
 use super::server_connections::{ServerConnection, connect, request_with_timeout};
@@ -133,10 +132,7 @@ pub async fn reinstate(
                     statements,
                 }))
                 .await;
-            let response = response.map(drop).map_err(|status| match status.code() {
-                Code::Unimplemented => "upgrade this server to version 0.5.0 or later".to_owned(),
-                _ => explain(&status),
-            });
+            let response = response.map(drop).map_err(|status| explain(&status));
             (name, response)
         });
     Ok(join_all(calls).await)

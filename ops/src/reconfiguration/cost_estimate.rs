@@ -4,11 +4,9 @@ use fairpost_api::v1::NodeStatus;
 use fairpost_node::store::MAX_LINKED_LEDGERS;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::Change;
-use fairpost_proto::feature_level::FeatureLevel;
 
-/// Bytes of a verdict in the history, and of its id in claims.
+/// Bytes of a verdict in the history.
 const VERDICT_BYTES: u64 = 1600;
-const ID_BYTES: u64 = 32;
 
 /// How much a cluster has decided, and who is affected.
 struct CostInputs {
@@ -18,9 +16,7 @@ struct CostInputs {
     earlier_verdicts: u64,
     /// An upper bound on the verdicts that a member copies into its history, because it has too many linked ledgers.
     merged_verdicts: u64,
-    members: u64,
     newcomers: Vec<String>,
-    hands_over_by_closings: bool,
 }
 
 /// Describes the expected cost, based on the statuses of the responding members.
@@ -49,9 +45,7 @@ pub(super) fn describe(view: &View, change: &Change, statuses: &[NodeStatus]) ->
         current_leaves,
         earlier_verdicts,
         merged_verdicts: merged_verdicts.unwrap_or_default(),
-        members: view.members().len() as u64,
         newcomers: joining.map(|member| member.name.clone()).collect(),
-        hands_over_by_closings: change.next().draft().parameters.feature_level >= FeatureLevel::FOURTH.get(),
     })
 }
 
@@ -70,29 +64,15 @@ fn median(numbers: impl Iterator<Item = u64>) -> Option<u64> {
 }
 
 fn lines(
-    CostInputs {
-        current_leaves,
-        earlier_verdicts,
-        merged_verdicts,
-        members,
-        newcomers,
-        hands_over_by_closings,
-    }: &CostInputs,
+    CostInputs { current_leaves, earlier_verdicts, merged_verdicts, newcomers }: &CostInputs,
 ) -> Vec<String> {
     let total = current_leaves.saturating_add(*earlier_verdicts);
     let megabytes = |count: u64, bytes_each: u64| count.saturating_mul(bytes_each).div_ceil(1_000_000);
-    let mut lines = vec![if *hands_over_by_closings {
+    let mut lines = vec![
         "cost: new mails are not delayed; pending mails are delayed by up to about a second, regardless of how many \
          are stored"
-            .to_owned()
-    } else {
-        format!(
-            "cost: new mails are not delayed; pending mails are delayed while each member writes and downloads the \
-             IDs of {total} exchanges, {} MB. To avoid that, run `fairpostctl upgrade finish` first, and propose the \
-             change again",
-            megabytes(total, ID_BYTES * (members + 1))
-        )
-    }];
+            .to_owned(),
+    ];
     lines.push(format!(
         "cost: each member archives this epoch's {current_leaves} verdicts in place, without copying them"
     ));
@@ -117,23 +97,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pending_mails_wait_long_only_without_closings() {
-        let inputs = |has_closings| {
-            let newcomers = vec!["n5".to_owned()];
-            CostInputs {
-                current_leaves: 400_000,
-                earlier_verdicts: 600_000,
-                merged_verdicts: 0,
-                members: 4,
-                newcomers,
-                hands_over_by_closings: has_closings,
-            }
-        };
-        let [claims, closings] = [false, true].map(|has_closings| lines(&inputs(has_closings)).join("\n"));
-        assert!(claims.contains("IDs of 1000000 exchanges, 160 MB") && claims.contains("upgrade finish"));
-        assert!(closings.contains("regardless of how many are stored") && !closings.contains("the state of"));
-        assert!(closings.contains("400000 verdicts in place") && !closings.contains("merges"), "{closings}");
-        assert!(closings.contains("n5 fetches all 1000000 verdicts, about 1600 MB"), "{closings}");
+    fn a_newcomer_fetches_all_verdicts() {
+        let newcomers = vec!["n5".to_owned()];
+        let inputs =
+            CostInputs { current_leaves: 400_000, earlier_verdicts: 600_000, merged_verdicts: 0, newcomers };
+        let text = lines(&inputs).join("\n");
+        assert!(text.contains("400000 verdicts in place") && !text.contains("merges"), "{text}");
+        assert!(text.contains("n5 fetches all 1000000 verdicts, about 1600 MB"), "{text}");
     }
 
     #[test]
@@ -145,9 +115,7 @@ mod tests {
             current_leaves: 1,
             earlier_verdicts: 1,
             merged_verdicts: 10_000,
-            members: 4,
             newcomers: Vec::new(),
-            hands_over_by_closings: true,
         };
         assert!(lines(&inputs).join("\n").contains("temporarily takes up to 16 MB"));
     }

@@ -2,14 +2,12 @@
 
 use fairpost_api::v1::OldShare;
 use fairpost_proto::cluster_config::Member;
-use fairpost_proto::feature_level::FeatureLevel;
 
 use super::apply::{ApplyOptions, Error};
 use super::forecast::{self, Participant};
-use super::server_connections::{CONNECT_TIMEOUT, connect};
+use super::server_connections::connect;
 use super::signers::{Signers, SigningState};
 use super::{clock_check, cost_estimate, recovery_check, remaining_replicas_check, signing_request};
-use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
 
 /// Checks whether the change could be applied now, without changing anything. Returns the report's lines, including one
@@ -23,16 +21,14 @@ pub async fn check(
     operator: &OperatorCredentials,
 ) -> Result<(Vec<String>, bool), Error> {
     let change = options.change.agreed(options.trust)?;
-    let level = FeatureLevel::new(cluster::level(options.trust.view(), CONNECT_TIMEOUT).await)
-        .unwrap_or(FeatureLevel::NEWEST);
     let view = options.trust.view();
     let next_config = change.next();
     let mut lines = Vec::new();
     let objections = if change.loss().is_some() {
-        change.check_now(options.trust, level, operator::now())?;
+        change.check_now(options.trust, operator::now())?;
         Box::pin(check_recovery(options, operator, &mut lines)).await?
     } else {
-        Box::pin(check_signers(options, operator, level, &mut lines)).await?
+        Box::pin(check_signers(options, operator, &mut lines)).await?
     };
     let mut ready = objections.is_empty();
     lines.extend(objections);
@@ -67,7 +63,6 @@ pub async fn check(
 async fn check_signers(
     options: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
-    level: FeatureLevel,
     lines: &mut Vec<String>,
 ) -> Result<Vec<String>, Error> {
     let view = options.trust.view();
@@ -77,11 +72,7 @@ async fn check_signers(
     let signed_view = signing_request::most_signed(options, &signers).map(|(_, signed_view)| signed_view);
     let ready_signers = signers.ready_count(signed_view);
     // An expired change can still be completed once it is reinstated.
-    change.check_now(
-        options.trust,
-        level,
-        if ready_signers > 0 { change.until() } else { operator::now() },
-    )?;
+    change.check_now(options.trust, if ready_signers > 0 { change.until() } else { operator::now() })?;
     for signer in &signers.members {
         let state =
             if signer.state == SigningState::Willing { "available".into() } else { signer.state.describe() };

@@ -12,6 +12,7 @@ use fairpost_proto::bootstrap_proposal::ProposedClusterConfig;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::config_change::{ApprovedChange, Change};
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::server_identity_file;
@@ -87,7 +88,8 @@ pub async fn edit(
     draft.members = join_all(next_members).await.into_iter().collect::<Result<_, _>>()?;
     // No change may lower the level, which can have been raised since the view was signed. Asking after the
     // cards includes the members that were restarting.
-    draft.parameters.feature_level = crate::cluster::level(trust.view(), CONNECT_TIMEOUT).await;
+    draft.parameters.feature_level =
+        crate::cluster::level(trust.view(), CONNECT_TIMEOUT).await.max(FeatureLevel::OLDEST.get());
     if draft.members.len() != old_members.len() {
         draft.faults = Quorum::most_faults(draft.members.len());
     }

@@ -3,7 +3,6 @@
 use fairpost_api::v1::{CheckChangeRequest, CheckChangeResponse, OldShare};
 use fairpost_proto::quorum::Quorum;
 use futures::future::join_all;
-use tonic::Code;
 
 use super::apply::ApplyOptions;
 use super::server_connections::{ServerConnection, request_with_timeout};
@@ -29,7 +28,6 @@ pub(super) async fn query_participants(
             let response =
                 match client.check_change(request_with_timeout(CheckChangeRequest { change })).await {
                     Ok(response) => response.into_inner(),
-                    Err(status) if status.code() == Code::Unimplemented => CheckChangeResponse::default(),
                     Err(status) => {
                         let obstacle = format!("does not answer: start it ({})", explain(&status));
                         CheckChangeResponse { obstacle, ..Default::default() }

@@ -35,9 +35,12 @@ pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
 pub use self::follow_up::{acknowledged_losses, follow_up};
 pub use self::signing_request::{adopt, end_request};
 pub use self::summary::ReconfigurationSummary;
-pub(crate) use self::summary::changes_between;
 use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
+
+/// What to do when a recovery would continue an epoch that has a successor.
+pub const STALE_SHARES_ADVICE: &str = "A recovery needs key shares of the newest epoch. If too few are left, create a \
+    new cluster, and keep the backup for its proofs: docs/operating/recovery.md#only-stale-share-backups-are-left";
 
 /// Why a change can't be made, read or approved.
 #[derive(Debug, thiserror::Error)]
@@ -111,7 +114,7 @@ pub fn new(
     expires_at: Timestamp,
 ) -> Result<ApprovedChange, Error> {
     let mut draft = trust.view().constitution().draft();
-    draft.parameters.feature_level = level;
+    draft.parameters.feature_level = level.max(fairpost_proto::feature_level::FeatureLevel::OLDEST.get());
     let members = options.cards.iter().map(|path| read_card(path)).collect::<Result<Vec<_>, _>>();
     draft.members = members.map_err(bootstrap_proposal::Error::from)?;
     draft.faults = options.faults.unwrap_or_else(|| Quorum::most_faults(draft.members.len()));

@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
-use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{EndEpochRequest, EndEpochResponse};
 use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures::{self, ConfigSignature};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::threshold_signing::{SignatureShare, combine};
 use fairpost_proto::trust::Trust;
 use futures::future::join_all;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::apply::{ApplyOptions, Error};
 use super::server_connections::{ServerConnection, failure_text, request_with_timeout};
@@ -26,7 +24,6 @@ pub(super) async fn end_epoch(
     options: &ApplyOptions<'_>,
     servers: &[ServerConnection],
     request: EndEpochRequest,
-    key: &SigningKey,
 ) -> Result<ClusterSignedConfig, Error> {
     let quorum_size = options.trust.view().quorum().q();
     let mut indexed_servers: Vec<(u16, &ServerConnection)> = (0..).zip(servers).collect();
@@ -35,29 +32,11 @@ pub(super) async fn end_epoch(
         return Ok(signed_config);
     }
     // One server may have signed a start long ago, and the others have decided mails since. So propose a fresh start.
-    if options.change.change().next().draft().parameters.feature_level >= FeatureLevel::FOURTH.get() {
-        let starts_at = signing_request::proposed_start(options);
-        responses = request_signatures(
-            options,
-            &mut indexed_servers,
-            EndEpochRequest { from_millis: starts_at.millis(), ..request },
-        )
-        .await;
-        if let Some(signed_config) = next_config_signatures::agreed(options.trust, &responses.signatures)? {
-            return Ok(signed_config);
-        }
-    } else if responses.refusers.len() >= quorum_size {
-        // Below level 4, a server that has signed accepts no other start, so the refusers must be a quorum by
-        // themselves.
-        responses = request_signatures(
-            options,
-            &mut responses.refusers,
-            signing_request::with_fresh_start(options, &request, key)?,
-        )
-        .await;
-        if let Some(signed_config) = next_config_signatures::agreed(options.trust, &responses.signatures)? {
-            return Ok(signed_config);
-        }
+    let request =
+        EndEpochRequest { from_millis: signing_request::proposed_start(options).millis(), ..request };
+    responses = request_signatures(options, &mut indexed_servers, request).await;
+    if let Some(signed_config) = next_config_signatures::agreed(options.trust, &responses.signatures)? {
+        return Ok(signed_config);
     }
     let requirement = format!("{quorum_size} current servers must sign the new configuration");
     Err(Error::Waiting([vec![requirement], responses.problems].concat().join("; ")))
@@ -65,10 +44,8 @@ pub(super) async fn end_epoch(
 
 /// The servers' responses to a request to end their epoch.
 #[derive(Default)]
-struct SigningResponses<'s> {
+struct SigningResponses {
     signatures: Vec<ConfigSignature>,
-    /// The servers that have signed nothing yet, and refuse this request.
-    refusers: Vec<(u16, &'s ServerConnection)>,
     problems: Vec<String>,
 }
 
@@ -79,7 +56,7 @@ async fn request_signatures<'s>(
     options: &ApplyOptions<'_>,
     servers: &mut [(u16, &'s ServerConnection)],
     request: EndEpochRequest,
-) -> SigningResponses<'s> {
+) -> SigningResponses {
     let mut responses = SigningResponses::default();
     let proposed_start = request.from_millis;
     let record_response = |(member, server): (u16, &'s ServerConnection),
@@ -87,9 +64,6 @@ async fn request_signatures<'s>(
         let response = match response {
             Ok(response) => response,
             Err(status) => {
-                if status.code() == Code::FailedPrecondition {
-                    responses.refusers.push((member, server));
-                }
                 responses.problems.push(format!("{} {}", server.name, failure_text(&status)));
                 return None;
             }

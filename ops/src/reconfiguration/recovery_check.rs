@@ -2,7 +2,7 @@
 //! the new ones' clocks are right. Otherwise a mail can get two verdicts, or new mails none.
 //!
 //! A quorum of old servers, or more than `f` new ones, stop the recovery. Fewer are only named, because they may lie. A
-//! later epoch is signed by the cluster, so one server that runs it is enough.
+//! later epoch is signed by the cluster, so one server that runs it is enough, and no flag overrides that.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use fairpost_proto::quorum::Quorum;
 use futures::future::join_all;
 use tonic::Code;
 
+use super::STALE_SHARES_ADVICE;
 use super::apply::{ApplyOptions, Error};
 use super::clock_check::{self, MIN_CLOCK_TOLERANCE};
 use super::server_connections::{
@@ -104,17 +105,7 @@ pub(super) async fn check_old_servers(
             .push(format!("warning: {finding}. Stop them: a quorum of them can contradict the new servers"));
     }
     if let Some(finding) = Box::pin(describe_later_epoch(options, operator)).await? {
-        if options.ignores_old_servers {
-            findings
-                .notes
-                .push(format!("warning: {finding}. Stop them: they can contradict the new servers"));
-        } else {
-            findings.objection = Some(format!(
-                "{finding}. This recovery would abandon that epoch, and a mail could get two verdicts. Recover with \
-                 their trust file instead, or save their records and stop them, or pass --ignore-old-servers if they \
-                 are out of your control"
-            ));
-        }
+        findings.objection = Some(format!("{finding}. Use their trust file. {STALE_SHARES_ADVICE}"));
     }
     if let Some(loss) =
         options.change.change().loss().filter(|loss| *loss > operator::now().plus(MIN_CLOCK_TOLERANCE))

@@ -16,7 +16,7 @@ use fairpost_node::reconfiguration::revocations::collector::LIST_BYTES;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::config_change::ApprovedChange;
 use futures::future::join_all;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::apply::{ApplyOptions, Error};
 use crate::operator::OperatorCredentials;
@@ -48,22 +48,11 @@ impl ServerConnection {
     /// Asks the server for the earliest time at which the change's epoch may start, and whether the change is
     /// reinstated.
     pub(super) async fn check_start(&self, change: &ApprovedChange) -> Result<CheckStartResponse, Status> {
-        default_if_unimplemented(
-            self.handover_client
-                .clone()
-                .check_start(request_with_timeout(CheckChangeRequest { change: change.to_bytes() }))
-                .await,
-        )
-    }
-}
-
-/// Treats a call that the server's version lacks as an empty response.
-pub(super) fn default_if_unimplemented<T: Default>(
-    response: Result<Response<T>, Status>,
-) -> Result<T, Status> {
-    match response {
-        Err(status) if status.code() == Code::Unimplemented => Ok(T::default()),
-        response => response.map(Response::into_inner),
+        self.handover_client
+            .clone()
+            .check_start(request_with_timeout(CheckChangeRequest { change: change.to_bytes() }))
+            .await
+            .map(Response::into_inner)
     }
 }
 

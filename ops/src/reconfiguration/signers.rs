@@ -1,6 +1,7 @@
 //! Asks the current servers whether they have signed a next view, or would sign one for this change.
 //!
-//! A server that signs votes on no later mail, and cannot take that back. So nobody is asked unless a quorum is willing.
+//! A server that signs votes on no later mail, and cannot take that back. So nobody is asked unless a quorum is
+//! willing.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +17,7 @@ use fairpost_proto::trust::Trust;
 use futures::future::join_all;
 
 use super::apply::Error;
-use super::server_connections::{
-    ServerConnection, default_if_unimplemented, failure_text, request_with_timeout,
-};
+use super::server_connections::{ServerConnection, failure_text, request_with_timeout};
 use super::signing_request::view_of;
 
 pub(super) const CLOCKS_WERE_AHEAD_ADVICE: &str =
@@ -181,7 +180,7 @@ async fn query_signer(
     let signing_response = signing_response.map(tonic::Response::into_inner).ok();
     let signature =
         signing_response.as_ref().and_then(|response| ConfigSignature::read(view, member, response).ok());
-    let state = match (&signature, &status, &default_if_unimplemented(change_check), &start_check) {
+    let state = match (&signature, &status, &change_check.map(tonic::Response::into_inner), &start_check) {
         (Some(signature), ..) => SigningState::Signed(signature.view()),
         (_, Ok(status), Ok(change_check), Ok(start_check)) => {
             state_before_signing(change.change().until(), status, change_check, start_check)

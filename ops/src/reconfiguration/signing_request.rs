@@ -17,7 +17,6 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::trust::Trust;
@@ -58,7 +57,7 @@ pub(super) fn most_signed(
 }
 
 /// Turns a request that a single server reports into one for the other servers, if an operator has signed its view.
-/// From level 4 on a server can move its start, so the result uses `proposed_start_millis`.
+/// A server can move its start, so the result uses `proposed_start_millis`.
 pub fn adopt(
     trust: &Trust,
     change: &ApprovedChange,
@@ -68,14 +67,9 @@ pub fn adopt(
     let view = view_of(trust, change, &request)?;
     let start = Signed::<epoch::EpochStart>::parse(&request.operator_start).ok()?;
     let is_signed = trust.view().constitution().operators.iter().any(|key| start.verify(key).is_ok());
-    let from_millis = if view.level() >= FeatureLevel::FOURTH {
-        proposed_start_millis
-    } else {
-        start.payload().from.millis()
-    };
     (is_signed && start.payload().view == view.digest()).then(|| EndEpochRequest {
         change: change.to_bytes(),
-        from_millis,
+        from_millis: proposed_start_millis,
         ..request
     })
 }

@@ -12,7 +12,6 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use self::authorities::{Authority, authorities, removal_warnings};
-pub(crate) use self::differences::changes_between;
 use self::differences::{ConfigDifference, differences};
 use super::{Error, verify_approvals};
 use crate::bootstrap_proposal::{approval_state, lost_key_warning};

@@ -4,32 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_api::tls::ChannelOptions;
-use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_api::v1::revocations_client::RevocationsClient;
-use fairpost_api::v1::{GetRevokedRequest, ListRevocationsRequest};
 use fairpost_node::ledger::RevocationList;
 use fairpost_node::members::MemberChannel;
 use fairpost_node::reconfiguration::revocations::CaKeys;
-use fairpost_node::reconfiguration::revocations::Dates;
-use fairpost_node::reconfiguration::revocations::collector::{
-    Collector, LIST_BYTES, Listing, Source, parse_dates,
-};
+use fairpost_node::reconfiguration::revocations::collector::{Collector, Listing, Source};
 use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::revocation::ApprovedRevocation;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde::Serialize;
 use tokio::time::timeout;
-use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use super::Error;
-use crate::cluster::{Cluster, request_for_epoch};
+use crate::cluster::Cluster;
 use crate::status::explain;
 use crate::table;
 
-/// How many certificates fit into a call of `GetRevoked`.
-const DATES_BATCH_SIZE: usize = 100;
 /// How long the next member may take for its whole list while a quorum has not answered.
 const LIST_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -55,15 +45,7 @@ pub async fn fetch(cluster: &Cluster, mut list: RevocationList) -> Result<Revoca
         let options = ChannelOptions { connect_timeout, request_timeout, ..ChannelOptions::default() };
         let channel = cluster.operator.channel(server, options).map_err(|error| error.to_string())?;
         let source = Source { epoch, member };
-        let fetched = match collector
-            .fetch(source, MemberChannel::new(channel.clone(), server.key_id()), false)
-            .await
-        {
-            Err(status) if status.code() == Code::Unimplemented => {
-                fetch_from_legacy_server(collector, source, channel).await
-            }
-            fetched => fetched,
-        };
+        let fetched = collector.fetch(source, MemberChannel::new(channel, server.key_id()), false).await;
         fetched.map_err(|status| format!("{}: {}", server.name, explain(&status)))?;
         Ok::<_, String>(collector.listing(source).is_some_and(|listing| listing.is_complete))
     });
@@ -86,44 +68,6 @@ pub async fn fetch(cluster: &Cluster, mut list: RevocationList) -> Result<Revoca
         return Err(Error::Silent { epoch, problems: problems.join("; ") });
     }
     Ok(Revocations { list, is_complete, listings: listings.into_values().collect() })
-}
-
-/// Like [`Collector::fetch`], for a server before version 0.3.0. The oldest have no dates, or no revocations at all.
-async fn fetch_from_legacy_server(
-    collector: &Collector,
-    source: Source,
-    channel: Channel,
-) -> Result<bool, Status> {
-    let mut admin = AdminClient::new(channel.clone()).max_decoding_message_size(LIST_BYTES);
-    let listed = default_if_unimplemented(
-        admin.list_revocations(request_for_epoch(Some(source.epoch), ListRevocationsRequest {})).await,
-    )?;
-    let with_certificate = |approved: Vec<u8>| {
-        Some((ApprovedRevocation::parse(&approved).ok()?.revocation().certificate, approved))
-    };
-    let revocations: Vec<_> = listed.revocations.into_iter().filter_map(with_certificate).collect();
-    let mut revocation_times = Dates::new();
-    let mut public_client = RevocationsClient::new(channel);
-    for batch in revocations.chunks(DATES_BATCH_SIZE) {
-        let certificates = batch.iter().map(|(certificate, _)| certificate.as_bytes().to_vec()).collect();
-        let reported_dates = parse_dates(
-            &default_if_unimplemented(public_client.get_revoked(GetRevokedRequest { certificates }).await)?
-                .revoked,
-        );
-        revocation_times.extend(batch.iter().map(|(certificate, _)| {
-            (*certificate, reported_dates.get(certificate).copied().unwrap_or(Timestamp::EPOCH))
-        }));
-    }
-    collector.verify(source, revocations).await?;
-    Ok(collector
-        .put(source, Listing { dates: Arc::new(revocation_times), is_complete: true, ..Listing::default() }))
-}
-
-fn default_if_unimplemented<T: Default>(response: Result<tonic::Response<T>, Status>) -> Result<T, Status> {
-    match response {
-        Err(status) if status.code() == Code::Unimplemented => Ok(T::default()),
-        response => response.map(tonic::Response::into_inner),
-    }
 }
 
 /// The output of `cert revocations`.

@@ -29,22 +29,7 @@ pub async fn report(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
 /// As [`probe`].
 pub async fn survey(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
     let probes = probe(cluster).await?;
-    // Version 0.1.0-2 runs the previous epoch as a separate server, which must be asked for its own status.
-    let runs_previous_epoch =
-        probes.iter().flat_map(|probe| &probe.outcome).any(|StatusResponse { status, .. }| {
-            status.history.is_none() && status.epoch_before_until_millis.is_some()
-        });
-    let previous_probes = match cluster
-        .view()
-        .epoch()
-        .checked_sub(1)
-        .filter(|_| runs_previous_epoch)
-        .and_then(|epoch| cluster.at(epoch))
-    {
-        Some(previous_cluster) => probe(&previous_cluster).await.unwrap_or_default(),
-        None => Vec::new(),
-    };
-    Ok(Report::of_cluster(&cluster.trust, &probes, &previous_probes, operator::now()))
+    Ok(Report::of_cluster(&cluster.trust, &probes, operator::now()))
 }
 
 /// Queries the status of every member.

@@ -1,7 +1,6 @@
 //! Checks that the verifier accepts or rejects a generated vector as the vector specifies.
 
 use fairpost_proto::cert_chain::{Anchor, Chain};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
@@ -21,9 +20,9 @@ struct Vector {
     at: u64,
 }
 
-pub(crate) fn check(vector: &Value, level: FeatureLevel) -> Outcome<()> {
+pub(crate) fn check(vector: &Value) -> Outcome<()> {
     let vector = Vector::deserialize(vector)?;
-    match (&vector.error, verify(&vector, level).err().map(|error| error.to_string())) {
+    match (&vector.error, verify(&vector).err().map(|error| error.to_string())) {
         (None, None) => Ok(()),
         (Some(expected), Some(found)) if found.contains(expected.as_str()) => Ok(()),
         (expected, found) => {
@@ -32,7 +31,7 @@ pub(crate) fn check(vector: &Value, level: FeatureLevel) -> Outcome<()> {
     }
 }
 
-fn verify(vector: &Vector, level: FeatureLevel) -> Outcome<()> {
+fn verify(vector: &Vector) -> Outcome<()> {
     let anchor = |text: &String| -> Outcome<Anchor> { Ok(Anchor::parse(hex::decode(text)?)?) };
     if let Some(certificate) = &vector.certificate {
         return anchor(certificate).map(drop);
@@ -40,5 +39,5 @@ fn verify(vector: &Vector, level: FeatureLevel) -> Outcome<()> {
     let chain = Chain::parse(vector.chain.iter().map(hex::decode).collect::<Result<Vec<_>, _>>()?)?;
     let anchors = vector.anchors.iter().map(anchor).collect::<Outcome<Vec<_>>>()?;
     let at = Timestamp::from_millis(vector.at).ok_or("the time is out of range")?;
-    Ok(chain.verify_at(level, &anchors, &vector.address, at)?)
+    Ok(chain.verify(&anchors, &vector.address, at)?)
 }

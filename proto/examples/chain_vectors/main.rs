@@ -13,7 +13,6 @@ mod odd;
 mod refused;
 mod second;
 
-use fairpost_proto::feature_level::FeatureLevel;
 use rcgen::{
     BasicConstraints, CustomExtension, ExtendedKeyUsagePurpose as Purpose, IsCa, KeyPair,
     KeyUsagePurpose as Usage, SanType, date_time_ymd,
@@ -39,16 +38,16 @@ fn main() -> Outcome<()> {
     add_untrusted(&mut chains, &root)?;
     add_off_path(&mut chains, &root)?;
     add_name_constraints(&mut chains, &root)?;
-    chains.write("chains.json", FeatureLevel::FIRST)?;
+    chains.write("chains.json")?;
     let mut anchors = Vectors::default();
     add_anchors(&mut anchors, &root)?;
-    anchors.write("anchors.json", FeatureLevel::FIRST)?;
+    anchors.write("anchors.json")?;
     let (mut chains, mut anchors) = (Vectors::default(), Vectors::default());
     add_level_2_chains(&mut chains, &root)?;
     add_level_2_anchors(&mut anchors)?;
     add_corporate_cas(&mut chains, &mut anchors)?;
-    chains.write("chains_2.json", FeatureLevel::NEWEST)?;
-    anchors.write("anchors_2.json", FeatureLevel::NEWEST)
+    chains.write("chains_2.json")?;
+    anchors.write("anchors_2.json")
 }
 
 fn add_valid_chains(vectors: &mut Vectors, root: &Authority) -> Outcome<()> {

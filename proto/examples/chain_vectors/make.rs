@@ -4,7 +4,6 @@ use std::error::Error;
 use std::path::Path;
 
 use fairpost_proto::cert_chain::{Anchor, Chain};
-use fairpost_proto::feature_level::FeatureLevel;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose as Usage, PublicKeyData, SanType, SignatureAlgorithm, SigningKey as _,
@@ -193,8 +192,8 @@ impl Vectors {
     }
 
     /// Checks the vectors, and writes them to `file` if the command line is empty or names it.
-    pub(crate) fn write(self, file: &str, level: FeatureLevel) -> Outcome<()> {
-        self.0.iter().try_for_each(|vector| crate::check::check(vector, level))?;
+    pub(crate) fn write(self, file: &str) -> Outcome<()> {
+        self.0.iter().try_for_each(crate::check::check)?;
         let mut files = std::env::args().skip(1).peekable();
         if files.peek().is_some() && !files.any(|argument| argument == file) {
             return Ok(());

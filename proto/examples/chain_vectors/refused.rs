@@ -1,8 +1,8 @@
 //! Generates chains that must be rejected, each for one reason.
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose as Purpose,
-    GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose as Usage, NameConstraints, SanType, date_time_ymd,
+    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa,
+    KeyPair, KeyUsagePurpose as Usage, SanType, date_time_ymd,
 };
 
 use crate::make::{
@@ -133,11 +133,7 @@ pub(crate) fn add_wrong_use(vectors: &mut Vectors, root: &Authority) -> Outcome<
     let alice = root.alice(|_| {})?;
     let anchors: &[&[u8]] = &[&root.der];
     let address = "the certificate is for [\"alice@example.org\"], not for";
-    for (name, other) in [
-        ("another", "bob@example.org"),
-        ("upper-case", "Alice@example.org"),
-        ("longer", "alice@example.org."),
-    ] {
+    for (name, other) in [("another", "bob@example.org"), ("longer", "alice@example.org.")] {
         let name = format!("address-{name}");
         vectors.chain_at(
             &name,
@@ -194,8 +190,6 @@ pub(crate) fn add_wrong_use(vectors: &mut Vectors, root: &Authority) -> Outcome<
             vectors.chain(name, meaning, &[&root.alice(|alice| change(alice))?], anchors, error);
             Outcome::Ok(())
         };
-    let error = "must allow digitalSignature or nonRepudiation, but its KeyUsage is missing";
-    add_rejected("no-usage", "A signer must have KeyUsage.", &|alice| alice.key_usages.clear(), error)?;
     let error =
         "certificate 0 must allow digitalSignature or nonRepudiation, but its KeyUsage is [KeyEncipherment]";
     add_rejected(
@@ -204,19 +198,12 @@ pub(crate) fn add_wrong_use(vectors: &mut Vectors, root: &Authority) -> Outcome<
         &|alice| alice.key_usages = vec![Usage::KeyEncipherment],
         error,
     )?;
-    let (server, any) = (vec![Purpose::ServerAuth], vec![Purpose::Any]);
+    let server = vec![Purpose::ServerAuth];
     let error = "certificate 0 has the extended key usage [\"1.3.6.1.5.5.7.3.1\"] only";
     add_rejected(
         "other-purpose",
         "A TLS server's.",
         &|alice| alice.extended_key_usages = server.clone(),
-        error,
-    )?;
-    let error = "certificate 0 has the extended key usage [\"2.5.29.37.0\"] only";
-    add_rejected(
-        "any-purpose",
-        "anyExtendedKeyUsage.",
-        &|alice| alice.extended_key_usages = any.clone(),
         error,
     )?;
     let ca = |alice: &mut CertificateParams| alice.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -318,12 +305,6 @@ pub(crate) fn add_untrusted(vectors: &mut Vectors, root: &Authority) -> Outcome<
         &late,
         "certificate 1 is not valid before 2030-06-02T00:00:00Z",
     )?;
-    let constrain = |sub_ca: &mut CertificateParams| {
-        let permitted_subtrees = vec![GeneralSubtree::Rfc822Name("example.org".into())];
-        sub_ca.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: vec![] });
-    };
-    let meaning = "Constraints on addresses are not evaluated, so who carries them is refused.";
-    add_with_sub_ca("issuer-constrained", meaning, &constrain, "\"CN=Root\": NameConstraintViolation")?;
 
     let short = root.sub_ca("Short", 3, |short| short.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)))?;
     let under = short.sub_ca("Under", 4, |_| {})?;

@@ -99,7 +99,6 @@ impl Proposal {
             config.faults,
             &config.operators,
             config.agreeing,
-            &config.anchors,
             &config.parameters,
         )?;
         let digest = Digest::of_parts(&[TAG.as_bytes(), bytes]);

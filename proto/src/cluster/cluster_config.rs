@@ -89,16 +89,6 @@ pub enum Error {
         /// What is wrong.
         problem: &'static str,
     },
-    /// A CA requires a higher level.
-    #[error("the CA {subject} requires feature level {needed}, and this cluster is at level {found}")]
-    Authority {
-        /// Its name.
-        subject: String,
-        /// The required level.
-        needed: FeatureLevel,
-        /// The view's level.
-        found: u16,
-    },
     /// The approval threshold exceeds the number of operators, or is zero although there are operators.
     #[error(
         "{k} of {operators} operators is not a valid approval threshold: it must be between 1 and the number of \
@@ -339,7 +329,6 @@ impl View {
             config.faults,
             &config.operators,
             config.agreeing,
-            &config.anchors,
             &config.parameters,
         )?;
         let points = config.commitment.threshold();
@@ -449,10 +438,9 @@ impl View {
         &self.config.parameters
     }
 
-    /// The feature level that the cluster applies until it is raised. A server does not run a view whose level it does
-    /// not support.
+    /// The number of its feature level. A server does not run a view whose level it does not know.
     pub fn level(&self) -> FeatureLevel {
-        FeatureLevel::new(self.config.parameters.feature_level).unwrap_or(FeatureLevel::FIRST)
+        FeatureLevel::new(self.config.parameters.feature_level).unwrap_or(FeatureLevel::NEWEST)
     }
 
     /// The configuration: members, keys, operators, CAs and rules.
@@ -475,7 +463,6 @@ pub(crate) fn check_proposed_config(
     faults: usize,
     operators: &[VerifyingKey],
     approval_threshold: u64,
-    anchors: &[Anchor],
     parameters: &Parameters,
 ) -> Result<(Quorum, Vec<KeyId>), Error> {
     let quorum = Quorum::new(members.len(), faults)?;
@@ -506,14 +493,6 @@ pub(crate) fn check_proposed_config(
     let operators = operators.len();
     if approval_threshold > operators as u64 || (approval_threshold == 0 && operators > 0) {
         return Err(Error::Operators { k: approval_threshold, operators });
-    }
-    let level = parameters.feature_level;
-    if let Some(anchor) = anchors.iter().find(|anchor| anchor.level().get() > level) {
-        return Err(Error::Authority {
-            subject: anchor.subject().to_owned(),
-            needed: anchor.level(),
-            found: level,
-        });
     }
     let (shortest, longest) = (parameters.shortest_lifetime, parameters.longest_lifetime);
     if shortest > longest {

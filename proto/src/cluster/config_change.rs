@@ -131,17 +131,6 @@ pub enum Error {
         /// When it was to be applied.
         at: Timestamp,
     },
-    /// It would downgrade the cluster to a lower level.
-    #[error(
-        "the configuration change is for feature level {found}, but the cluster is at level {least} already, and \
-         cannot be downgraded"
-    )]
-    Level {
-        /// The cluster's level.
-        least: FeatureLevel,
-        /// The one in the change.
-        found: u16,
-    },
     /// This program does not know the level.
     #[error(
         "the configuration change is for feature level {found}, but this program supports only up to {}: upgrade it",
@@ -374,12 +363,12 @@ impl Change {
         if found < needed { Err(Error::Staying { needed, found }) } else { Ok(view) }
     }
 
-    /// Checks that the change can be applied at the time `at`, in a cluster that has reached `level`.
+    /// Checks that the change can be applied at the time `at`.
     ///
     /// # Errors
     ///
-    /// If it has expired, was superseded by another change, or is for a lower or unsupported level.
-    pub fn check_now(&self, trust: &Trust, level: FeatureLevel, at: Timestamp) -> Result<(), Error> {
+    /// If it has expired, was superseded by another change, or is for an unknown level.
+    pub fn check_now(&self, trust: &Trust, at: Timestamp) -> Result<(), Error> {
         let (expected, found) = (trust.view().epoch().saturating_add(1), self.epoch);
         if expected != found {
             return Err(Error::Epoch { expected, found });
@@ -388,9 +377,7 @@ impl Change {
             return Err(Error::Late { until: self.valid_until, at });
         }
         let found = self.next_config.draft().parameters.feature_level;
-        if found < level.get() {
-            return Err(Error::Level { least: level, found });
-        }
+        // A change that was half signed at a lower level must still end: all known numbers have the same rules.
         FeatureLevel::new(found).map(drop).ok_or(Error::Unknown { found })
     }
 

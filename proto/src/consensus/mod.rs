@@ -8,6 +8,5 @@ pub mod leader_suspicion;
 pub mod leader_transfer;
 pub mod log_entry;
 pub mod misconduct;
-pub mod raft_log_reset;
 pub mod vote;
 pub mod voting_round;

@@ -28,16 +28,12 @@
 //!   last, or is the last. Otherwise a signer could add self-made certificates on which verifiers disagree;
 //! - and that anchor is valid at that time itself.
 //!
-//! These are the rules of the newest [`FeatureLevel`]. The stricter rules of level 1 are in the module
-//! `feature_level_1_rules`.
-//!
 //! Revocation is not checked here: the servers track it in their log ([`crate::revocation`]).
 //!
 //! # Relies on
 //!
-//! rustls-webpki for signatures, and at level 1 for path building. It does not support name constraints on mail
-//! addresses, and x509-cert does not support long object identifiers, so this module parses the certificate fields that
-//! it needs itself.
+//! rustls-webpki for signatures. It does not support name constraints on mail addresses, and x509-cert does not support
+//! long object identifiers, so this module parses the certificate fields that it needs itself.
 //!
 //! # Guarantees
 //!
@@ -45,8 +41,6 @@
 //!   `random_bytes_never_panic`).
 //! - Changing any bit of a valid certificate invalidates it ([`Chain::verify`]; test
 //!   `no_chain_with_a_changed_bit_verifies`).
-//! - What verifies at the first level verifies at the newest ([`Chain::verify_at`]; tests
-//!   `later_levels_accept_all_chains_of_level_1`, `a_valid_certificate_stays_valid_at_a_later_level`).
 //! - A key in a [`Chain`] is Ed25519 in its canonical encoding, so that [`key_id`] names it
 //!   ([`Ed25519PublicKey::from_bytes`]; vectors `chain/chains.json`).
 //! - Names whose attributes are not in DER order take no longer to parse than others (test
@@ -59,8 +53,9 @@ mod certificate;
 mod constraints;
 mod crl;
 mod der;
+mod der_length_check;
+mod der_set_sorting;
 mod error;
-mod feature_level_1_rules;
 mod fields;
 mod key;
 mod names;
@@ -71,7 +66,7 @@ mod tests;
 mod trust_anchor;
 
 use core::fmt;
-use std::sync::{Arc, LazyLock, Mutex, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex};
 
 pub use crl::CrlError;
 pub use error::Error;
@@ -80,7 +75,6 @@ pub use key::{Ed25519PublicKey, key_id};
 pub use trust_anchor::Anchor;
 
 use crate::crypto::verify_cache::{self, VerifiedCertificatePath, VerifyCache};
-use crate::encoding::feature_level::FeatureLevel;
 use crate::encoding::ids::{Digest, Timestamp};
 use certificate::{Certificate, Role};
 use fields::CertificateFields;
@@ -98,8 +92,6 @@ struct ParsedChain {
     digest: Digest,
     key: Ed25519PublicKey,
     parsed_certificates: Vec<Certificate>,
-    /// The result of parsing the certificates by the rules of level 1. Computed lazily.
-    level_1_certificates: OnceLock<Result<Vec<feature_level_1_rules::Certificate>, Error>>,
 }
 
 const MAX_CACHED_CHAINS: usize = 1024;
@@ -150,13 +142,7 @@ impl Chain {
         let malformed = |problem: der::Error| Error::Der { place: 0, problem: problem.to_string() };
         let key = Ed25519PublicKey::from_spki(CertificateFields::read(leaf).map_err(malformed)?.spki)?;
         let digest = digest(&certificates);
-        Ok(Self(Arc::new(ParsedChain {
-            certificates,
-            digest,
-            key,
-            parsed_certificates,
-            level_1_certificates: OnceLock::new(),
-        })))
+        Ok(Self(Arc::new(ParsedChain { certificates, digest, key, parsed_certificates })))
     }
 
     /// The certificates as received: the signer's first, each followed by its issuer's.
@@ -194,21 +180,10 @@ impl Chain {
             .unwrap_or(Timestamp::EPOCH)
     }
 
-    /// Checks, by the newest rules, that one of `anchors` certifies the signer's key for `address` at time `at`.
+    /// Checks that one of `anchors` certifies the signer's key for `address` at time `at`.
     pub fn verify(&self, anchors: &[Anchor], address: &str, at: Timestamp) -> Result<(), Error> {
-        self.verify_at(FeatureLevel::NEWEST, anchors, address, at)
-    }
-
-    /// As [`Chain::verify`], by the rules of a cluster's level.
-    pub fn verify_at(
-        &self,
-        level: FeatureLevel,
-        anchors: &[Anchor],
-        address: &str,
-        at: Timestamp,
-    ) -> Result<(), Error> {
-        self.check_each_certificate(level, address, at)?;
-        self.find_path(level, anchors, at).map(drop)
+        self.check_each_certificate(address, at)?;
+        self.find_path(anchors, at).map(drop)
     }
 
     /// As [`Chain::verify`], but skips the path search if `cache` has the path. `cache` must belong to these anchors.
@@ -219,19 +194,7 @@ impl Chain {
         address: &str,
         at: Timestamp,
     ) -> Result<(), Error> {
-        self.verify_cached_at(FeatureLevel::NEWEST, anchors, cache, address, at)
-    }
-
-    /// As [`Chain::verify_cached`], by the rules of a cluster's level.
-    pub(crate) fn verify_cached_at(
-        &self,
-        level: FeatureLevel,
-        anchors: &[Anchor],
-        cache: &VerifyCache,
-        address: &str,
-        at: Timestamp,
-    ) -> Result<(), Error> {
-        self.check_each_certificate(level, address, at)?;
+        self.check_each_certificate(address, at)?;
         let chain_digest = self.0.digest;
         // The path's signatures hold at any time; its anchor's validity depends on the time.
         let is_still_valid = |path: VerifiedCertificatePath| {
@@ -239,48 +202,26 @@ impl Chain {
                 anchor.check_validity_and_path_length(path.intermediate_count, at).is_ok()
             })
         };
-        if !cache.path(level, chain_digest).is_some_and(is_still_valid) {
-            cache.record_path(level, chain_digest, self.find_path(level, anchors, at)?);
+        if !cache.path(chain_digest).is_some_and(is_still_valid) {
+            cache.record_path(chain_digest, self.find_path(anchors, at)?);
         }
         Ok(())
     }
 
-    /// Checks that the certificates can be parsed by the rules of this level.
-    pub(crate) fn check_encoding(&self, level: FeatureLevel) -> Result<(), Error> {
-        if level == FeatureLevel::FIRST { self.level_1_certificates().map(drop) } else { Ok(()) }
-    }
-
-    fn check_each_certificate(&self, level: FeatureLevel, address: &str, at: Timestamp) -> Result<(), Error> {
-        self.check_encoding(level)?;
+    fn check_each_certificate(&self, address: &str, at: Timestamp) -> Result<(), Error> {
         for (index, certificate) in self.0.parsed_certificates.iter().enumerate() {
             if index == 0 {
-                certificate.check_address(level, address)?;
+                certificate.check_address(address)?;
             }
             certificate.check_time(index, at)?;
-            certificate.check_role(level, index, if index == 0 { Role::Signer } else { Role::Issuer })?;
+            certificate.check_role(index, if index == 0 { Role::Signer } else { Role::Issuer })?;
         }
         Ok(())
     }
 
     /// Finds the first anchor to which the whole chain leads, in order.
-    fn find_path(
-        &self,
-        level: FeatureLevel,
-        anchors: &[Anchor],
-        at: Timestamp,
-    ) -> Result<VerifiedCertificatePath, Error> {
-        let certificates = &self.0.certificates;
-        if level == FeatureLevel::FIRST {
-            feature_level_1_rules::find_path(certificates, self.level_1_certificates()?, anchors, at)
-        } else {
-            path::find(certificates, &self.0.parsed_certificates, anchors, at)
-        }
-    }
-
-    fn level_1_certificates(&self) -> Result<&[feature_level_1_rules::Certificate], Error> {
-        let parsed =
-            self.0.level_1_certificates.get_or_init(|| feature_level_1_rules::parse(&self.0.certificates));
-        parsed.as_deref().map_err(Clone::clone)
+    fn find_path(&self, anchors: &[Anchor], at: Timestamp) -> Result<VerifiedCertificatePath, Error> {
+        path::find(&self.0.certificates, &self.0.parsed_certificates, anchors, at)
     }
 }
 

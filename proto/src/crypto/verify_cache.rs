@@ -19,7 +19,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hashlink::LruCache;
 
-use crate::encoding::feature_level::FeatureLevel;
 use crate::encoding::ids::Digest;
 
 /// How many certificate paths are cached: one for each active user.
@@ -28,7 +27,7 @@ const MAX_PATHS: usize = 16_384;
 /// The successful verifications for one view.
 #[derive(Debug)]
 pub(crate) struct VerifyCache {
-    paths: Mutex<LruCache<(FeatureLevel, Digest), VerifiedCertificatePath>>,
+    paths: Mutex<LruCache<Digest, VerifiedCertificatePath>>,
 }
 
 /// A certificate path whose signatures are valid.
@@ -47,19 +46,14 @@ impl Default for VerifyCache {
 }
 
 impl VerifyCache {
-    /// The path that is known for the certificates with this digest, by the rules of this level.
-    pub(crate) fn path(&self, level: FeatureLevel, chain_digest: Digest) -> Option<VerifiedCertificatePath> {
-        lock_cache(&self.paths).get(&(level, chain_digest)).copied()
+    /// The path that is known for the certificates with this digest.
+    pub(crate) fn path(&self, chain_digest: Digest) -> Option<VerifiedCertificatePath> {
+        lock_cache(&self.paths).get(&chain_digest).copied()
     }
 
-    /// Records the path for the certificates with this digest, by the rules of this level.
-    pub(crate) fn record_path(
-        &self,
-        level: FeatureLevel,
-        chain_digest: Digest,
-        path: VerifiedCertificatePath,
-    ) {
-        lock_cache(&self.paths).insert((level, chain_digest), path);
+    /// Records the path for the certificates with this digest.
+    pub(crate) fn record_path(&self, chain_digest: Digest, path: VerifiedCertificatePath) {
+        lock_cache(&self.paths).insert(chain_digest, path);
     }
 }
 

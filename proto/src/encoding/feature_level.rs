@@ -3,10 +3,8 @@
 //! All servers of a cluster must come to the same answer, also while some run an older version. So a rule that changes
 //! what is valid belongs to a level, and applies in a cluster from the entry that raises the cluster to it.
 //!
-//! # Guarantees
-//!
-//! Whatever is valid at a level is valid at all later ones ([`crate::cert_chain`]). So offline verifiers use the newest
-//! rules, and earlier proofs stay valid.
+//! A version runs at most two levels: its own and its predecessor's. Views and ledgers keep lower numbers, which are
+//! signed and hashed, and follow the rules of [`FeatureLevel::OLDEST`].
 
 use core::fmt;
 
@@ -19,24 +17,14 @@ pub use self::FeatureLevel as Level;
 pub struct FeatureLevel(u16);
 
 impl FeatureLevel {
-    /// The rules that every cluster begins with.
-    pub const FIRST: Self = Self(1);
-    /// Certificates of ordinary CAs, revocations and eras.
-    pub const SECOND: Self = Self(2);
-    /// Members keep their address across a reconfiguration, and delete the databases of archived epochs.
-    pub const THIRD: Self = Self(3);
-    /// A reconfiguration transfers each pending mail's last state (its *closing*) individually, at a cost that does not
-    /// depend on how much the old epoch has decided.
-    pub const FOURTH: Self = Self(4);
-    /// Members decide a mail in direct rounds if the log does not, and no longer reset the log. The ledger's rules are
-    /// those of level 4.
-    pub const FIFTH: Self = Self(5);
+    /// The oldest rules that this version runs.
+    pub const OLDEST: Self = Self(5);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::FIFTH;
+    pub const NEWEST: Self = Self(5);
 
     /// The level with this number; none if this version does not know it.
     pub const fn new(number: u16) -> Option<Self> {
-        if Self::FIRST.0 <= number && number <= Self::NEWEST.0 { Some(Self(number)) } else { None }
+        if 1 <= number && number <= Self::NEWEST.0 { Some(Self(number)) } else { None }
     }
 
     /// Its number.

@@ -62,6 +62,11 @@ impl Quorum {
         self.f
     }
 
+    /// Whether the members decide mails without the log if that stalls, which only a Byzantine member can cause.
+    pub const fn has_direct_rounds(self) -> bool {
+        self.f() > 0
+    }
+
     /// The quorum size: the votes needed for a quorum certificate, and the shares needed for a token.
     pub const fn q(self) -> usize {
         (self.n + self.f) / 2 + 1

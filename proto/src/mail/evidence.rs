@@ -28,7 +28,6 @@ use crate::cluster::cluster_config::View;
 use crate::crypto::cert_chain::{self, Chain};
 use crate::crypto::cose::{self, Payload, Signed};
 use crate::encoding::cbor::{Map, Reader, Writer};
-use crate::encoding::feature_level::FeatureLevel;
 use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use crate::mail::delivery_terms::{self, Address, DeliveryTerms};
 
@@ -300,8 +299,6 @@ impl VerifiedEvidence {
 
 /// Verifies everything that the parties signed for one verdict: `nro` and `evidence` as received, at the recorded time
 /// `at`.
-///
-/// Applies the newest rules, as offline verifiers do. Servers apply those of their cluster's level: [`check_at`].
 pub fn check(
     view: &View,
     verdict: Verdict,
@@ -309,40 +306,16 @@ pub fn check(
     evidence: Option<&[u8]>,
     at: Timestamp,
 ) -> Result<VerifiedEvidence, Error> {
-    check_at(FeatureLevel::NEWEST, view, verdict, nro, evidence, at)
-}
-
-/// As [`check`], by the rules of a cluster's level.
-pub fn check_at(
-    level: FeatureLevel,
-    view: &View,
-    verdict: Verdict,
-    nro: &[u8],
-    evidence: Option<&[u8]>,
-    at: Timestamp,
-) -> Result<VerifiedEvidence, Error> {
-    let nro = check_nro_at(level, view, nro, at)?;
+    let nro = check_nro(view, nro, at)?;
     let exchange = nro.payload().terms.exchange();
-    let evidence = check_evidence_at(level, view, verdict, &nro, evidence, at)?;
+    let evidence = check_evidence(view, verdict, &nro, evidence, at)?;
     Ok(VerifiedEvidence { verdict, exchange, nro, evidence })
 }
 
 /// The second half of [`check`]: checks the evidence for one verdict against an NRO that [`check_nro`] has verified for
-/// the same time. Returns its digest, or `None` for an expiry.
+/// the same time. Returns its digest, or `None` for an expiry. `Presence` means that evidence is
+/// missing, or accompanies an expiry.
 pub fn check_evidence(
-    view: &View,
-    verdict: Verdict,
-    nro: &Signed<Nro>,
-    evidence: Option<&[u8]>,
-    at: Timestamp,
-) -> Result<Option<Digest>, Error> {
-    check_evidence_at(FeatureLevel::NEWEST, view, verdict, nro, evidence, at)
-}
-
-/// Like [`check_evidence`], by the rules of `level`. `Presence` means that evidence is missing, or accompanies an
-/// expiry.
-pub fn check_evidence_at(
-    level: FeatureLevel,
     view: &View,
     verdict: Verdict,
     nro: &Signed<Nro>,
@@ -351,14 +324,12 @@ pub fn check_evidence_at(
 ) -> Result<Option<Digest>, Error> {
     let kind = EvidenceKind::of(verdict);
     match (verdict, evidence) {
-        (Verdict::Released, Some(bytes)) => {
-            check_party_evidence::<Nrr>(level, view, kind, nro, bytes, at).map(Some)
-        }
+        (Verdict::Released, Some(bytes)) => check_party_evidence::<Nrr>(view, kind, nro, bytes, at).map(Some),
         (Verdict::Withdrawn, Some(bytes)) => {
-            check_party_evidence::<Withdrawal>(level, view, kind, nro, bytes, at).map(Some)
+            check_party_evidence::<Withdrawal>(view, kind, nro, bytes, at).map(Some)
         }
         (Verdict::Refused, Some(bytes)) => {
-            check_party_evidence::<Refusal>(level, view, kind, nro, bytes, at).map(Some)
+            check_party_evidence::<Refusal>(view, kind, nro, bytes, at).map(Some)
         }
         (Verdict::Expired, None) => Ok(None),
         (Verdict::Expired, Some(_)) => Err(Error::Presence { what: kind, found: "with" }),
@@ -369,20 +340,10 @@ pub fn check_evidence_at(
 /// Checks an NRO by itself.
 ///
 /// The sender's chain must be valid at the deadline, so that an expiry can be proved years later, and at `at` if that
-/// is before it.
+/// is before it. `ForeignKey` means that the signer's key is not the one in the terms.
 pub fn check_nro(view: &View, bytes: &[u8], at: Timestamp) -> Result<Signed<Nro>, Error> {
-    check_nro_at(FeatureLevel::NEWEST, view, bytes, at)
-}
-
-/// Like [`check_nro`], by the rules of `level`. `ForeignKey` means that the signer's key is not the one in the terms.
-pub fn check_nro_at(
-    level: FeatureLevel,
-    view: &View,
-    bytes: &[u8],
-    at: Timestamp,
-) -> Result<Signed<Nro>, Error> {
     let kind = EvidenceKind::Nro;
-    let nro: Signed<Nro> = parse(level, kind, bytes)?;
+    let nro: Signed<Nro> = parse(kind, bytes)?;
     let terms = &nro.payload().terms;
     if terms.cluster != view.cluster() {
         return Err(Error::ForeignCluster { expected: view.cluster(), found: terms.cluster });
@@ -407,7 +368,7 @@ pub fn check_nro_at(
     let address = &terms.sender.address;
     let verify_chain_at = |time| {
         chain
-            .verify_cached_at(level, view.anchors(), view.verify_cache(), address.as_str(), time)
+            .verify_cached(view.anchors(), view.verify_cache(), address.as_str(), time)
             .map_err(|source| Error::Certificate { what: kind, address: address.clone(), source })
     };
     // The chain and its anchor must be valid at the deadline too, or an expiry could not be proved.
@@ -422,14 +383,13 @@ pub fn check_nro_at(
 /// Verifies a receipt, withdrawal or refusal that refers to `nro`, and returns its digest. The `Foreign…` errors mean
 /// that it is for another exchange or NRO, or is signed by another key than the terms name.
 fn check_party_evidence<P: Payload<Signer = Chain> + AsRef<MailReference>>(
-    level: FeatureLevel,
     view: &View,
     kind: EvidenceKind,
     nro: &Signed<Nro>,
     bytes: &[u8],
     at: Timestamp,
 ) -> Result<Digest, Error> {
-    let evidence: Signed<P> = parse(level, kind, bytes)?;
+    let evidence: Signed<P> = parse(kind, bytes)?;
     let (expected, found) = (MailReference::to(nro), *evidence.payload().as_ref());
     if found.exchange != expected.exchange {
         return Err(Error::ForeignExchange {
@@ -452,21 +412,12 @@ fn check_party_evidence<P: Payload<Signer = Chain> + AsRef<MailReference>>(
     }
     let chain = evidence.signer();
     chain
-        .verify_cached_at(level, view.anchors(), view.verify_cache(), address.as_str(), at)
+        .verify_cached(view.anchors(), view.verify_cache(), address.as_str(), at)
         .map_err(|source| Error::Certificate { what: kind, address: address.clone(), source })?;
     evidence.verify_by_chain().map_err(|source| Error::Cose { what: kind, source })?;
     Ok(evidence.digest())
 }
 
-/// Parses a party's signed object, and checks that the rules of `level` can parse its certificates.
-fn parse<P: Payload<Signer = Chain>>(
-    level: FeatureLevel,
-    kind: EvidenceKind,
-    bytes: &[u8],
-) -> Result<Signed<P>, Error> {
-    let signed = Signed::<P>::parse(bytes).and_then(|signed| {
-        signed.signer().check_encoding(level)?;
-        Ok(signed)
-    });
-    signed.map_err(|source| Error::Cose { what: kind, source })
+fn parse<P: Payload<Signer = Chain>>(kind: EvidenceKind, bytes: &[u8]) -> Result<Signed<P>, Error> {
+    Signed::parse(bytes).map_err(|source| Error::Cose { what: kind, source })
 }

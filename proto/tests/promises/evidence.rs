@@ -1,7 +1,6 @@
 //! Tests the validation of the parties' signed evidence: every defect is detected, and the error states the expected
 //! and the actual value.
 
-use fairpost_fixtures::people::Person;
 use fairpost_fixtures::vectors::{
     CREATED, RECIPIENT, SENDER, after, expires, genesis_with_an_anchor_until, now, vector_cluster,
 };
@@ -9,9 +8,8 @@ use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::evidence::{
-    Error, EvidenceKind, MailReference, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check, check_at,
+    Error, EvidenceKind, MailReference, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check,
 };
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Span, Timestamp, Verdict};
 use rcgen::CustomExtension;
 
@@ -42,27 +40,17 @@ fn each_verdict_rests_on_its_evidence() {
 }
 
 #[test]
-fn evidence_counts_by_its_clusters_level() {
+fn a_view_of_level_1_accepts_ordinary_certificates() {
     let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
-    let check_with = |level, recipient: &Person| {
-        let receipt = recipient.sign(Nrr(MailReference::to(&nro)));
-        check_at(level, &world.genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
-    };
+    assert_eq!(world.genesis.level().get(), 1);
     let bare = world.ca.person(RECIPIENT, 0x12, |certificate| certificate.key_usages.clear());
-    // Level 1 can't parse this long object identifier.
     let extension = CustomExtension::from_oid_content(&[&[1, 2][..], &[1; 60]].concat(), vec![5, 0]);
     let long =
         world.ca.person(RECIPIENT, 0x12, |certificate| certificate.custom_extensions = vec![extension]);
     for recipient in [&bare, &long] {
-        check_with(FeatureLevel::NEWEST, recipient).unwrap();
+        let receipt = recipient.sign(Nrr(MailReference::to(&nro)));
+        check(&world.genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now()).unwrap();
     }
-    let what = EvidenceKind::Receipt;
-    assert!(
-        matches!(check_with(FeatureLevel::FIRST, &bare), Err(Error::Certificate { what: found, .. }) if found == what)
-    );
-    assert!(
-        matches!(check_with(FeatureLevel::FIRST, &long), Err(Error::Cose { what: found, .. }) if found == what)
-    );
 }
 
 #[test]

@@ -31,11 +31,11 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::verify;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
-use fairpost_proto::{armor, cert_chain, public_key_file, raft_log_reset, sealed_mail_header};
+use fairpost_proto::{armor, cert_chain, public_key_file, sealed_mail_header};
 
 use crate::vectors::{
-    self, acknowledgement, approved, proposal, request, reset_announcement, reset_vote, round_justification,
-    sample_node_card, sample_transcript, second_view, signed_by, statement, two_votes, with_token,
+    self, acknowledgement, approved, proposal, request, round_justification, sample_node_card,
+    sample_transcript, second_view, signed_by, statement, two_votes, with_token,
 };
 
 /// Runs every parser on `bytes`, and returns how many accept them.
@@ -68,8 +68,6 @@ fn parse_all(bytes: &[u8]) -> usize {
         signed::<Reinstatement>(bytes),
         signed::<Suspicion>(bytes),
         signed::<Transfer>(bytes),
-        signed::<raft_log_reset::ResetVote>(bytes),
-        signed::<raft_log_reset::LogResetAnnouncement>(bytes),
         signed::<EpochStart>(bytes),
         DeliveryTerms::parse(bytes).is_ok(),
         Leaf::parse(bytes).is_ok(),
@@ -193,8 +191,6 @@ fn build_samples() -> Vec<Vec<u8>> {
         vectors::resharing_transcript().to_bytes(),
         sample_suspicion(),
         sample_transfer(),
-        reset_vote(1, 0).bytes().to_vec(),
-        reset_announcement(1, &[0, 1, 2]).bytes().to_vec(),
         vectors::epoch_start(0, now()).bytes().to_vec(),
     ]
 }

@@ -139,7 +139,14 @@ impl Cluster {
         std::fs::create_dir(path.join("operator"))?;
         std::fs::copy(&key, path.join("operator/operator.key"))?;
         let operator = OperatorCredentials::open(Path::new(&key))?;
-        Ok(Self { trust: self.trust.clone(), nodes, operator, folder, _ports: ports })
+        Ok(Self {
+            trust: self.trust.clone(),
+            nodes,
+            operator,
+            folder,
+            _ports: ports,
+            is_log_only: self.is_log_only,
+        })
     }
 
     /// Starts a new server on this machine, which waits for the change that adds it. Returns the path of its card.

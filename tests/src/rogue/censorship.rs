@@ -27,8 +27,8 @@ impl<'a> Censor<'a> {
         Self { setup, leadership, branch: setup.branch.clone(), followers }
     }
 
-    /// Commits an entry, and signs its log but none of its leaves. So checkpoints advance, and no log reset ends the
-    /// rogue's term. Returns the entry's sequence number.
+    /// Commits an entry, and signs its log but none of its leaves. So checkpoints advance. Returns
+    /// the entry's sequence number.
     pub async fn commit_entry(&mut self, commands: &[Command]) -> anyhow::Result<u64> {
         let (rogue, cluster, leadership) = (&self.setup.rogue, &self.setup.cluster, self.leadership);
         let entry = self.branch.append(&rogue.identity, leadership.leader(), fairpost::now(), commands)?;

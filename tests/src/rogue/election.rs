@@ -29,9 +29,6 @@ use crate::{eventually, with_timeout};
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The position of the era's number in a Raft term.
-const ERA_SHIFT: u32 = 36;
-
 /// An append request for a follower, and the channel for its response.
 type QueuedAppend = (AppendRequest, oneshot::Sender<Result<AppendResponse, Error>>);
 
@@ -154,10 +151,10 @@ impl Rogue {
         }
     }
 
-    /// Deposes any leader, and campaigns until the rogue is elected in this era or a later one. Also returns the end
+    /// Deposes any leader, and campaigns until the rogue is elected. Also returns the end
     /// of its voters' longest log. Unlike [`Self::become_leader`], it never restarts the scenario.
-    pub(super) async fn usurp(&self, era: u32) -> anyhow::Result<(Leadership, LogId)> {
-        let (mut term, mut grants, mut last) = ((u64::from(era) << ERA_SHIFT) + 1, BTreeMap::new(), None);
+    pub(super) async fn usurp(&self) -> anyhow::Result<(Leadership, LogId)> {
+        let (mut term, mut grants, mut last) = (1, BTreeMap::new(), None);
         while grants.len() < self.view.members().len() / 2 {
             let voters = Vec::from_iter(self.others().filter(|node| !grants.contains_key(node)));
             let responses = join_all(voters.iter().map(|node| self.ask_for_vote(*node, term))).await;

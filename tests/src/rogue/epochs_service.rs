@@ -5,10 +5,9 @@ use std::sync::Arc;
 use fairpost_api::v1::epochs_server::Epochs;
 use fairpost_api::v1::{
     BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
-    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetClosingRequest, GetClosingResponse,
-    GetNextCardRequest, GetNextCardResponse, ListExchangeIdsRequest, ListExchangeIdsResponse,
-    OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
-    ReshareResponse,
+    EndEpochResponse, GetClosingRequest, GetClosingResponse, GetNextCardRequest, GetNextCardResponse,
+    ListExchangeIdsRequest, ListExchangeIdsResponse, OpenOldShareRequest, OpenOldShareResponse,
+    PrepareEpochRequest, PrepareEpochResponse, ReshareRequest, ReshareResponse,
 };
 use fairpost_proto::ids::ExchangeId;
 use tokio::sync::watch;
@@ -69,10 +68,6 @@ impl Epochs for RogueEpochs {
     }
 
     async fn begin_epoch(&self, _: Request<BeginEpochRequest>) -> Answer<BeginEpochResponse> {
-        withhold_response()
-    }
-
-    async fn get_claims(&self, _: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
         withhold_response()
     }
 }

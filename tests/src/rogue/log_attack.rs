@@ -10,7 +10,6 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::{BallotVote, CastVotesRequest, GetNodeStatusRequest, GetVotesRequest, NodeStatus};
-use fairpost_node::consensus::log_id_encoding;
 use fairpost_node::consensus::message::{AppendResponse, Entry, EntryPayload, LogId};
 use fairpost_node::consensus::message_filter::AHEAD;
 use fairpost_node::ledger::LedgerState;
@@ -22,7 +21,7 @@ use futures::stream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{ForwardedBatch, Leadership, LogBranch, ResetVoting, Rogue, decided_results};
+use super::{ForwardedBatch, Leadership, LogBranch, Rogue, decided_results};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// An attack that is not complete by then is begun again.
@@ -42,32 +41,19 @@ pub enum LogAttack {
     EmptyBallots,
     /// Raises one member's term so far that the others refuse its messages.
     TermGap,
-    /// Provokes a reset, and begins the era at a checkpoint that no ledger has. The rogue must be the era's starter.
-    InventedCheckpoint,
-    /// Provokes a reset, and votes for it with a clock that is almost too old.
-    StaleResetVote,
     /// Leaves each honest member with another ledger, of which no two have votes against the third.
     ThreeLedgers,
 }
 
 impl LogAttack {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 6] = [
         Self::ConflictingTerms,
         Self::LongBranch,
         Self::ProbesOnly,
         Self::EmptyBallots,
         Self::TermGap,
-        Self::InventedCheckpoint,
-        Self::StaleResetVote,
         Self::ThreeLedgers,
     ];
-}
-
-/// An attack that the rogue has carried out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CompletedAttack {
-    pub attack: LogAttack,
-    pub era: u32,
 }
 
 /// The rogue of a cluster of four, with what it needs for its attacks.
@@ -79,7 +65,7 @@ pub struct LogAttacker<'a> {
     pub new_commands: [Command; 2],
     /// Requests that the cluster has decided before, and for which no honest member votes again.
     pub old_commands: Vec<Command>,
-    pub completed: &'a watch::Sender<Vec<CompletedAttack>>,
+    pub completed: &'a watch::Sender<Vec<LogAttack>>,
 }
 
 /// What the rogue does between two attacks.
@@ -90,32 +76,24 @@ enum FollowUp {
 }
 
 impl LogAttacker<'_> {
-    /// Carries out the attack, and repeats it in each era, and whenever the log works again.
+    /// Carries out the attack, and repeats it whenever the log works again.
     pub async fn run(&self, attack: LogAttack) -> Infallible {
         self.rogue.set_share_handler(|_, _| None);
-        let voting = match attack {
-            LogAttack::InventedCheckpoint => ResetVoting::InventedCheckpoint,
-            LogAttack::StaleResetVote => ResetVoting::Stale,
-            _ => ResetVoting::Plain,
-        };
-        let attacks = async {
-            loop {
-                if let Err(error) = self.attack_until_recovery(attack).await {
-                    println!("the rogue's attack has failed: {error:#}");
-                }
-                self.rogue.set_following(false);
-                sleep(POLL_INTERVAL).await;
+        self.rogue.answers_probes.send_replace(true);
+        loop {
+            if let Err(error) = self.attack_until_recovery(attack).await {
+                println!("the rogue's attack has failed: {error:#}");
             }
-        };
-        tokio::join!(attacks, self.rogue.take_part_in_resets(voting)).0
+            self.rogue.set_following(false);
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     async fn attack_until_recovery(&self, attack: LogAttack) -> anyhow::Result<()> {
-        let era = self.wait_for_era(0).await;
-        let attacking = timeout(ATTACK_TIMEOUT, Box::pin(self.attack(attack, era)));
+        let attacking = timeout(ATTACK_TIMEOUT, Box::pin(self.attack(attack)));
         let (attack, follow_up) =
             attacking.await.context("timed out waiting for the attack's last step")??;
-        self.completed.send_modify(|completed| completed.push(CompletedAttack { attack, era }));
+        self.completed.send_modify(|completed| completed.push(attack));
         // The members still name their last leader for a moment.
         let attacked_term = self.statuses().await.iter().flatten().map(|status| status.term).max();
         let has_recovered = |statuses: &[NodeStatus]| {
@@ -130,20 +108,18 @@ impl LogAttacker<'_> {
         };
         tokio::select! {
             _ = self.wait_for_statuses(has_recovered) => Ok(()),
-            _ = self.wait_for_era(era + 1) => Ok(()),
             result = self.follow_up(follow_up) => result,
         }
     }
 
     /// Returns the attack that it has carried out.
-    async fn attack(&self, attack: LogAttack, era: u32) -> anyhow::Result<(LogAttack, FollowUp)> {
+    async fn attack(&self, attack: LogAttack) -> anyhow::Result<(LogAttack, FollowUp)> {
         let [first, second, third] = Vec::from_iter(self.rogue.others().map(|node| node as usize))[..] else {
             bail!("the attacks need a cluster of four");
         };
         // Two voters are enough for the rogue, whereas an honest candidate must wait until all three have restarted.
-        let (leadership, last) = self.rogue.usurp(era).await?;
-        let statuses =
-            self.wait_for_statuses(|statuses| statuses.iter().all(|status| status.era == era)).await;
+        let (leadership, last) = self.rogue.usurp().await?;
+        let statuses = self.wait_for_statuses(|_| true).await;
         let [command, other_command] = &self.new_commands;
         match (attack, self.known_branch(&statuses, last)) {
             (LogAttack::TermGap, _) => self.raise_term(leadership, third).await?,
@@ -167,19 +143,10 @@ impl LogAttacker<'_> {
                     .await?;
                 commit_blank(&self.next_term(leadership).await?, last, &[third]).await?;
             }
-            (_, branch) => {
-                let mut last = last;
-                // After the invented checkpoint, old verdicts return in leaves that get no certificate.
-                if let Some(mut branch) = branch.filter(|branch| branch.state.sequence == 0) {
-                    self.commit(&leadership, &mut branch, &self.old_commands, &[first, second, third])
-                        .await?;
-                    last = branch.last;
-                }
+            _ => {
                 commit_blank(&leadership, last, &[first, second]).await?;
                 commit_blank(&self.next_term(leadership).await?, last, &[third]).await?;
-                if !matches!(attack, LogAttack::InventedCheckpoint | LogAttack::StaleResetVote) {
-                    return Ok((LogAttack::ConflictingTerms, FollowUp::Silence));
-                }
+                return Ok((LogAttack::ConflictingTerms, FollowUp::Silence));
             }
         }
         Ok((attack, FollowUp::Silence))
@@ -199,9 +166,8 @@ impl LogAttacker<'_> {
     }
 
     async fn next_term(&self, leadership: Leadership) -> anyhow::Result<Leadership> {
-        let era = log_id_encoding::of(leadership.leader().term);
         drop(leadership);
-        Ok(self.rogue.usurp(era as u32).await?.0)
+        Ok(self.rogue.usurp().await?.0)
     }
 
     async fn commit(
@@ -316,18 +282,6 @@ impl LogAttacker<'_> {
         loop {
             if let Some(statuses) = self.statuses().await.filter(|statuses| is_awaited(statuses)) {
                 return statuses;
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Waits until any honest member is in `min_era` or a later one, and returns the latest.
-    async fn wait_for_era(&self, min_era: u32) -> u32 {
-        loop {
-            let statuses = join_all(self.rogue.others().map(|node| self.status(node))).await;
-            let era = statuses.into_iter().flatten().map(|status| status.era).max();
-            if let Some(era) = era.filter(|era| *era >= min_era) {
-                return era;
             }
             sleep(POLL_INTERVAL).await;
         }

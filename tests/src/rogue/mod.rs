@@ -9,7 +9,6 @@ mod epochs_service;
 mod exchange_service;
 mod log_attack;
 mod log_branch;
-mod log_reset;
 mod peer_services;
 mod scenario_retry;
 mod sign;
@@ -55,10 +54,8 @@ pub use election::{Leadership, append, request_vote};
 use epochs_service::{ClosingHandler, RogueEpochs};
 pub use exchange_service::{ClientCall, ClientReply};
 use exchange_service::{ClientHandler, unavailable_handler};
-pub use log_attack::{CompletedAttack, LogAttack, LogAttacker};
+pub use log_attack::{LogAttack, LogAttacker};
 pub use log_branch::{BranchEntry, LogBranch, raft_log_id};
-use log_reset::HealCall;
-pub use log_reset::ResetVoting;
 pub use peer_services::{ForwardedBatch, decided_results};
 use peer_services::{GrantSigner, RogueServices, ShareHandler};
 pub(crate) use scenario_retry::record_checks_started;
@@ -88,7 +85,7 @@ pub struct Rogue {
     grant_signer: watch::Sender<GrantSigner>,
     higher_vote_count: Arc<AtomicUsize>,
     forwarded_batches: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
-    heal_calls: watch::Sender<Option<mpsc::Sender<HealCall>>>,
+    answers_probes: watch::Sender<bool>,
     party_handler: watch::Sender<ClientHandler>,
     closing_handler: watch::Sender<Option<ClosingHandler>>,
     party_request_count: Arc<watch::Sender<usize>>,
@@ -141,7 +138,7 @@ impl Rogue {
             Arc::new(watch::Sender::new(0)),
             TrafficLog::watching_for(other_members_secrets(cluster, index)?),
         );
-        let heal_calls = watch::Sender::new(None);
+        let answers_probes = watch::Sender::new(false);
         let services = RogueServices {
             authenticator: Authenticator::new(&view),
             share_request_count: Arc::clone(&share_request_count),
@@ -150,7 +147,7 @@ impl Rogue {
             grant_signer: grant_signer_receiver,
             higher_vote_count: Arc::clone(&higher_vote_count),
             forwarded_batches: Arc::clone(&forwarded_batches),
-            heal_calls: heal_calls.subscribe(),
+            answers_probes: answers_probes.subscribe(),
             party_handler: party_handler_receiver,
             party_request_count: Arc::clone(&party_request_count),
             traffic_log: traffic_log.clone(),
@@ -193,7 +190,7 @@ impl Rogue {
             grant_signer,
             higher_vote_count,
             forwarded_batches,
-            heal_calls,
+            answers_probes,
             party_handler,
             closing_handler,
             party_request_count,

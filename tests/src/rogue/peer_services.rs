@@ -28,7 +28,6 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::exchange_service::ClientHandler;
-use super::log_reset::HealCall;
 use super::traffic_log::TrafficLog;
 
 /// Maps a member's index and an exchange to the verdict and signature share to return; `None` withholds the share.
@@ -65,8 +64,8 @@ pub(super) struct RogueServices {
     pub(super) higher_vote_count: Arc<AtomicUsize>,
     /// The channel for forwarded commands, if the test accepts them.
     pub(super) forwarded_batches: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
-    /// The channel for calls about a log reset, while the rogue takes part in resets.
-    pub(super) heal_calls: watch::Receiver<Option<mpsc::Sender<HealCall>>>,
+    /// Whether the rogue answers the probes of members whose log has stalled.
+    pub(super) answers_probes: watch::Receiver<bool>,
     pub(super) party_handler: watch::Receiver<ClientHandler>,
     pub(super) party_request_count: Arc<watch::Sender<usize>>,
     pub(super) traffic_log: TrafficLog,
@@ -144,18 +143,9 @@ impl Peer for RogueServices {
         Err(Status::unavailable("the rogue compares no entries"))
     }
 
-    async fn heal(&self, request: Request<HealRequest>) -> Result<Response<HealResponse>, Status> {
-        let (from, calls) = (self.authenticator.member(&request)?, self.heal_calls.borrow().clone());
-        let (response, receiver) = oneshot::channel();
-        if let Some(calls) = calls {
-            let _ = calls.send(HealCall { from, request: request.into_inner(), response }).await;
-        } else {
-            drop(response);
-        }
-        receiver
-            .await
-            .map(Response::new)
-            .map_err(|_| Status::unavailable("the rogue does not vote on a reset"))
+    async fn heal(&self, _: Request<HealRequest>) -> Result<Response<HealResponse>, Status> {
+        let response = self.answers_probes.borrow().then(|| Response::new(HealResponse::default()));
+        response.ok_or_else(|| Status::unavailable("the rogue answers no probe"))
     }
 
     type GetSharesStream = BoxStream<'static, Result<GetSharesResponse, Status>>;

@@ -2,7 +2,6 @@
 //! it.
 //!
 //! Some attacks are stopped by more than one safety check, so their tests still pass if a single check is disabled.
-//! `leader/standstill.rs` describes the three known attacks that force a cluster of four to reset its Raft log.
 //!
 //! # Senders, recipients and outsiders
 //!
@@ -26,7 +25,7 @@
 //! - Servers queue requests fairly per IP address, so a client that floods them or never reads its responses cannot
 //!   block other clients. `two_sources_do_not_keep_a_third_out`.
 //! - Overloaded servers shed load, and never treat a slow member as Byzantine.
-//!   `an_outage_under_load_sheds_and_recovers`, `slowness_and_outages_begin_no_era`.
+//!   `an_outage_under_load_sheds_and_recovers`, `slowness_and_outages_are_no_stall`.
 //! - Every decoder is fuzzed with malformed input. `signed_objects_survive_fuzzing`.
 //! - Clients detect an impersonated server, and any tampering with the cluster's public key file.
 //!   `a_trust_file_with_a_flipped_bit_is_refused`, `a_client_refuses_another_identity`.
@@ -69,14 +68,12 @@
 //!   `a_candidate_is_rate_limited_while_nobody_leads`, `a_vote_request_deposes_no_leader`.
 //! - Byzantine members cannot keep the leadership by passing it among themselves.
 //!   `byzantine_members_cannot_rotate_leadership`.
-//! - If a leader sends its followers conflicting logs and then disappears, they recover by truncating or discarding
-//!   their Raft logs. `three_forked_followers_converge`,
-//!   `honest_members_keep_a_longest_log_under_three_attacks`.
-//! - Byzantine members' votes alone make no honest server discard or truncate its Raft log, although one that forks the
-//!   log causes both. `f_byzantine_members_cannot_cause_a_reset`,
-//!   `f_byzantine_members_and_old_votes_cause_no_truncation`, `a_stale_vote_blocks_no_reset`.
+//! - If a leader sends its followers conflicting logs and then disappears, they recover by truncating their Raft
+//!   logs. `three_forked_followers_converge`.
+//! - Byzantine members' votes alone make no honest server truncate its Raft log, although one that forks the log causes
+//!   that. `f_byzantine_members_and_old_votes_cause_no_truncation`.
 //! - Operators can replace a member that keeps stopping the log, and lose no proof.
-//!   `replacement_works_from_three_ledgers`, `an_invented_checkpoint_costs_no_proof`.
+//!   `mails_outlast_three_ledgers`, `replacement_works_during_the_attack`.
 //! - A member that sends invalid, stale or no signature shares cannot keep the others from creating a valid threshold
 //!   signature. `stale_missing_and_foreign_shares_of_a_member_spoil_no_token`,
 //!   `a_sender_of_invalid_shares_is_asked_last_until_cleared`.
@@ -86,7 +83,7 @@
 //!   `closings_and_forwarded_answers_erase_nothing`, `a_premature_claim_of_erased_evidence_is_rejected`.
 //! - A member that sends its history without end keeps nobody from catching up. `an_endless_source_blocks_no_catch_up`.
 //! - A member that hides receipts or lies during a reconfiguration cannot change a mail's outcome, or make the cluster
-//!   sign a second one. `no_mail_is_decided_on_both_sides`, `closings_keep_the_verdicts_of_a_level_3_hand_over`,
+//!   sign a second one. `no_mail_is_decided_on_both_sides`, `verdicts_outlast_changes_in_quick_succession`,
 //!   `a_withheld_closing_loses_no_verdict`, `a_false_closing_changes_no_verdict`.
 //! - A member cannot block a reconfiguration by not responding or by making conflicting proposals.
 //!   `a_lone_signature_hangs_no_change`, `members_alone_choose_no_next_view`.

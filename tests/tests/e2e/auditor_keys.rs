@@ -20,7 +20,7 @@ use tonic_prost::ProstCodec;
 
 const STATUS_METHODS: &str = "Admin/GetBlames Admin/GetMetrics Admin/GetNodeStatus Audit/GetExchange \
     Audit/ListExchanges Conditions/GetConditions Handover/ListRevoked History/GetHoldings Storage/GetStorageStatus";
-const PERSONAL_DATA_METHODS: &str = "Admin/GetRefusals Admin/ListRevocations Audit/ExportEvidence \
+const PERSONAL_DATA_METHODS: &str = "Admin/GetRefusals Audit/ExportEvidence \
     Handover/GetRevocations History/ExportLog History/ListVerdictRecords";
 
 /// The methods, other than the public ones, that do not refuse this caller.

@@ -3,7 +3,6 @@
 mod attacked_cluster;
 mod catch_up;
 mod closings;
-mod forwarding;
 mod hand_over;
 mod healing;
 mod health;
@@ -19,9 +18,8 @@ mod starts;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::EndEpochRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
-use fairpost_api::v1::{EndEpochRequest, ListRevocationsRequest};
 use fairpost_ops::operator::{self, OperatorCredentials};
 use fairpost_ops::reconfiguration::{self, ApplyOptions};
 use fairpost_proto::config_change::ApprovedChange;
@@ -319,10 +317,9 @@ async fn a_revoked_certificate_opens_no_further_mail() {
             .await;
     assert!(revoked.contains("is revoked in epoch 1"), "{revoked}");
     let has_both = async || {
-        let listed = AdminClient::new(cluster.operator_channel(0).ok()?)
-            .list_revocations(ListRevocationsRequest {})
-            .await;
-        (listed.ok()?.into_inner().revocations.len() == 2).then_some(())
+        let listed = cluster.ctl("cert revocations -o json").await.ok()?.out;
+        (serde_json::from_slice::<serde_json::Value>(&listed).ok()?["revocations"].as_array()?.len() == 2)
+            .then_some(())
     };
     eventually("both revocations in the next epoch", has_both).await.unwrap();
 }

@@ -177,6 +177,7 @@ pub(crate) const SHORT_RETENTION: Settings = Settings {
     longest_lifetime_seconds: 15,
     retention_seconds: 16,
     level: None,
+    is_log_only: false,
     slow_elections: false,
 };
 

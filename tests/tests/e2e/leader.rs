@@ -10,6 +10,5 @@ mod committed;
 mod entries;
 mod fork;
 mod split;
-mod standstill;
 
 use crate::helpers::{RogueSetup, run_scenario};

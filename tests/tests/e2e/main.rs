@@ -29,7 +29,6 @@ mod hostile;
 mod kill;
 mod last_server;
 mod leader;
-mod level;
 mod loss;
 mod mails;
 mod operate;

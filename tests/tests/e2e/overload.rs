@@ -66,7 +66,6 @@ async fn assert_no_recovery_or_blame(cluster: &Cluster) {
             eventually("the node's answer to the status call", async || cluster.status(node).await.ok())
                 .await
                 .unwrap();
-        assert_eq!(status.era, 0, "{}", cluster.log(node));
         for name in ["fairpost_convicted", "fairpost_blamed", "fairpost_forks_total"] {
             assert_eq!(metric(cluster, node, name).await, Some(0.0), "{name}\n{}", cluster.log(node));
         }
@@ -76,17 +75,17 @@ async fn assert_no_recovery_or_blame(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: slow"]
 async fn an_outage_under_load_sheds_and_recovers() {
-    survive_outage_under_load(None).await;
+    survive_outage_under_load(Settings::default()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: slow"]
-async fn an_outage_at_level_4_shrinks_the_window() {
-    survive_outage_under_load(Some(4)).await;
+async fn an_outage_of_the_log_alone_shrinks_the_window() {
+    survive_outage_under_load(Settings::log_only()).await;
 }
 
-async fn survive_outage_under_load(level: Option<u16>) {
-    let mut cluster = Cluster::create(Settings { level, ..Settings::default() }).unwrap();
+async fn survive_outage_under_load(settings: Settings) {
+    let mut cluster = Cluster::create(settings).unwrap();
     // Admitted requests keep their slots for the whole outage.
     cluster.edit_limits(|limits| limits.request_millis = 600_000).unwrap();
     cluster.launch_each(0..4).unwrap();
@@ -108,10 +107,9 @@ async fn survive_outage_under_load(level: Option<u16>) {
         assert_eq!(shed.code(), Code::ResourceExhausted, "{shed}");
         assert!(shed.get_details_retry_info().and_then(|info| info.retry_delay).is_some(), "{shed:?}");
         let outage = async {
-            // Version 0.1.0-2 would vote for a log reset after 10 s.
             wait_for_metric(&cluster, 0, "fairpost_standstill_seconds", |seconds| seconds >= 15.0).await;
-            // From level 5 on, requests skip the window by now, and wait for their drivers.
-            if level.is_some() {
+            // With direct rounds, requests skip the window by now, and wait for their drivers.
+            if settings.is_log_only {
                 let retry =
                     redeem_once(&cluster, &channel, &people.recipient, &mails[0].1).await.unwrap_err();
                 assert!(retry.message().starts_with("this server is overloaded"), "{retry}");
@@ -138,8 +136,8 @@ async fn survive_outage_under_load(level: Option<u16>) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system, ci: slow"]
 async fn a_flood_is_shed_before_admission() {
-    // At level 5 the flood would skip the window after 15 s, which a slow machine may need.
-    let mut cluster = Cluster::create(Settings { level: Some(4), ..Settings::default() }).unwrap();
+    // With direct rounds, the flood would skip the window after 15 s, which a slow machine may need.
+    let mut cluster = Cluster::create(Settings::log_only()).unwrap();
     cluster.edit_limits(|limits| limits.request_millis = 600_000).unwrap();
     cluster.launch_each(0..4).unwrap();
     cluster.wait_each_ready(0..4).await.unwrap();

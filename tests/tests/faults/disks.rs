@@ -147,11 +147,6 @@ scenario!(nodes_with_full_disks_still_serve_proofs, async {
     let error = impatient_client.redeem(&testbed.people.recipient, &seal(&testbed)?).await.unwrap_err();
     ensure!(error.is_retryable(), "{error}");
 
-    for node in 0..4 {
-        let era = testbed.status(node).await.context("a node does not answer the status call")?.era;
-        ensure!(era == 0, "full disks have caused a log reset");
-    }
-
     // The nodes serve proofs after a restart on a full disk too.
     for node in 0..4 {
         testbed.cluster.stop(node).await?;

@@ -11,110 +11,29 @@
 )]
 
 mod desk;
-mod direct_proofs;
-mod epochs;
-mod oldest;
 mod scenarios;
 mod site;
 
-use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_tests::Cluster;
-use fairpost_tests::release::{
-    BEFORE_CONFIRMATIONS, BEFORE_DIRECT_ROUNDS, BEFORE_JOURNAL, BEFORE_OPERATOR_IDS,
-    BEFORE_OVERDUE_POSITIONS, BEFORE_REINSTATEMENTS, LATEST, Release,
-};
+use fairpost_tests::release::{LATEST, Release};
+
+fn latest() -> Release {
+    Release::from_commit(LATEST).unwrap()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system, ci"]
 async fn servers_change_their_version_under_load() {
-    Box::pin(scenarios::versions_change_under_load(Release::from_commit(LATEST).unwrap(), async |_| {}))
-        .await;
+    Box::pin(scenarios::versions_change_under_load(latest())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_0_7_reaches_level_5_under_load() {
-    Box::pin(scenarios::level_rises_under_load(Release::from_commit(BEFORE_DIRECT_ROUNDS).unwrap())).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn servers_of_0_7_upgrade_under_load() {
-    let old = Release::from_commit(BEFORE_DIRECT_ROUNDS).unwrap();
-    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn servers_of_0_6_upgrade_under_load() {
-    let old = Release::from_commit(BEFORE_OVERDUE_POSITIONS).unwrap();
-    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn servers_of_0_5_upgrade_under_load() {
-    let old = Release::from_commit(BEFORE_JOURNAL).unwrap();
-    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn servers_of_0_4_upgrade_under_load() {
-    let old = Release::from_commit(BEFORE_REINSTATEMENTS).unwrap();
-    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn servers_of_0_3_upgrade_under_load() {
-    let old = Release::from_commit(BEFORE_OPERATOR_IDS).unwrap();
-    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn servers_of_0_2_upgrade_under_load() {
-    let old = Release::from_commit(BEFORE_CONFIRMATIONS).unwrap();
-    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
+async fn released_servers_raise_their_level_before_they_upgrade() {
+    Box::pin(scenarios::level_rises_under_load(latest())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_clients_outlive_their_servers() {
-    Box::pin(clients_outlive_their_servers(LATEST)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_of_0_7_outlive_their_servers() {
-    Box::pin(clients_outlive_their_servers(BEFORE_DIRECT_ROUNDS)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_of_0_6_outlive_their_servers() {
-    Box::pin(clients_outlive_their_servers(BEFORE_OVERDUE_POSITIONS)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_of_0_5_outlive_their_servers() {
-    Box::pin(clients_outlive_their_servers(BEFORE_JOURNAL)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_of_0_4_outlive_their_servers() {
-    Box::pin(clients_outlive_their_servers(BEFORE_REINSTATEMENTS)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_of_0_3_outlive_their_servers() {
-    Box::pin(clients_outlive_their_servers(BEFORE_OPERATOR_IDS)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_of_0_2_outlive_their_servers() {
-    Box::pin(clients_outlive_their_servers(BEFORE_CONFIRMATIONS)).await;
-}
-
-async fn clients_outlive_their_servers(commit: &str) {
-    let finish = async |cluster: &Cluster| {
-        let output = cluster.ctl("upgrade finish").await.unwrap();
-        // It exits with 2 if this version has no higher level than the release.
-        let is_newest = cluster.trust.view().parameters().feature_level == FeatureLevel::NEWEST.get();
-        assert_eq!(output.code, Some(if is_newest { 2 } else { 0 }), "{output:?}");
-    };
-    Box::pin(scenarios::clients_outlive_their_servers(Release::from_commit(commit).unwrap(), finish)).await;
+    Box::pin(scenarios::clients_outlive_their_servers(latest())).await;
 }
 
 #[test]

@@ -3,16 +3,13 @@
 use std::sync::Arc;
 
 use fairpost_tests::release::Release;
-use fairpost_tests::{Cluster, Settings, wait_for_epoch_start};
+use fairpost_tests::{Settings, ctl, wait_for_epoch_start};
 
 use crate::desk::Party;
 use crate::site::{Shutdown, UpgradeCluster};
 
-/// Upgrades, downgrades and upgrades again. `before_upgrade` runs under load while all servers have the old version.
-pub(crate) async fn versions_change_under_load(
-    old: Release,
-    before_upgrade: impl AsyncFnOnce(&UpgradeCluster),
-) -> UpgradeCluster {
+/// Upgrades, downgrades and upgrades again.
+pub(crate) async fn versions_change_under_load(old: Release) {
     let mut upgrade = Box::pin(UpgradeCluster::start_released(old.clone(), Settings::default())).await;
     let new = upgrade.new.clone();
 
@@ -21,7 +18,6 @@ pub(crate) async fn versions_change_under_load(
         [parties.seal(&old).await, parties.seal(&old).await, parties.seal(&old).await];
     parties.end_exchange(&old, Party::Recipient, "refuse", &refused).await;
 
-    before_upgrade(&upgrade).await;
     for (node, shutdown) in [Shutdown::Drained, Shutdown::Killed, Shutdown::Drained, Shutdown::WithoutLedger]
         .into_iter()
         .enumerate()
@@ -46,31 +42,50 @@ pub(crate) async fn versions_change_under_load(
         assert_eq!(parties.verdict(&new, name).await, verdict);
         parties.prove(&new, name).await;
     }
-    upgrade
 }
 
-/// Upgrades each server, and raises the feature level, while clients of both versions keep sending mails.
+/// Upgrades a cluster that has handed over by claims, while clients of both versions keep sending mails.
 pub(crate) async fn level_rises_under_load(old: Release) {
-    let mut upgrade = Box::pin(UpgradeCluster::start_released(old.clone(), Settings::default())).await;
-    let (new, load, pending_mail) =
-        (upgrade.new.clone(), upgrade.start_load(), upgrade.parties.seal(&old).await);
+    let settings = Settings { level: Some(3), skew_millis: 5000, ..Settings::default() };
+    let mut upgrade = Box::pin(UpgradeCluster::start_released(old.clone(), settings)).await;
+    let (new, pending_mail) = (upgrade.new.clone(), upgrade.parties.seal(&old).await);
+    let proved_mail = upgrade.parties.exchange(&old).await;
+    let old_ctl = |words: &[&str]| ctl(words.to_vec()).cluster(&upgrade.cluster).release(&old);
+    let change = upgrade.cluster.path().join("cluster.change").display().to_string();
+    std::fs::write(&change, old_ctl(&["key", "refresh"]).stdout().await.unwrap()).unwrap();
+    old_ctl(&["change", "approve", &change]).expect(0).await;
+    old_ctl(&["change", "apply", &change]).expect(0).await;
+    upgrade.cluster.trust = fairpost::trust::load(&upgrade.cluster.path().join("cluster.trust")).unwrap();
     for node in 0..4 {
-        if node == 3 {
-            let refusal = upgrade.cluster.ctl("upgrade finish").await.unwrap();
-            assert_eq!(refusal.code, Some(2), "one server lacks the level: {refusal:?}");
-        }
+        upgrade.cluster.wait_for_retirement(node).await.unwrap();
+    }
+    let load = upgrade.start_load();
+
+    // A server that is upgraded too early can go back.
+    upgrade.cluster.stop(0).await.unwrap();
+    upgrade.cluster.nodes[0].set_program(new.program("fairpostd"));
+    upgrade.cluster.launch(0).unwrap();
+    assert!(!upgrade.cluster.wait_for_exit(0).await.unwrap().success());
+    assert!(upgrade.cluster.log(0).contains("nothing was changed"), "{}", upgrade.cluster.log(0));
+    upgrade.cluster.nodes[0].set_program(old.program("fairpostd"));
+    upgrade.cluster.launch(0).unwrap();
+    upgrade.cluster.wait_ready(0).await.unwrap();
+
+    ctl(["upgrade", "finish"]).cluster(&upgrade.cluster).release(&old).expect(0).await;
+    for node in 0..4 {
         Box::pin(upgrade.change_version(node, &old, &new, Shutdown::Drained)).await;
     }
-    let finish = upgrade.cluster.ctl("upgrade finish").await.unwrap();
-    assert!(String::from_utf8_lossy(&finish.out).contains("level 5"), "{finish:?}");
-    tokio::join!(upgrade.parties.exchange(&old), upgrade.parties.open(&old, &pending_mail));
+    upgrade.parties.open(&old, &pending_mail).await;
+    upgrade.parties.prove(&new, &pending_mail).await;
+    for (name, epoch) in [(proved_mail, 0), (pending_mail, 1)] {
+        assert_eq!(upgrade.parties.epoch_of(&new, &name).await, epoch, "no mail is decided again");
+    }
     load.await;
     Box::pin(upgrade.assert_invariants(&new)).await;
-    assert_eq!(upgrade.cluster.direct_verdict_count(), 0);
 }
 
-/// Upgrades the cluster, runs `after_upgrade`, and reconfigures it. Its users keep the old programs and trust file.
-pub(crate) async fn clients_outlive_their_servers(old: Release, after_upgrade: impl AsyncFnOnce(&Cluster)) {
+/// Upgrades the cluster, and reconfigures it. Its users keep the old programs and trust file.
+pub(crate) async fn clients_outlive_their_servers(old: Release) {
     let UpgradeCluster { mut cluster, parties, new, .. } = Box::pin(UpgradeCluster::start_released(
         old.clone(),
         Settings { skew_millis: 2000, ..Settings::default() },
@@ -83,7 +98,6 @@ pub(crate) async fn clients_outlive_their_servers(old: Release, after_upgrade: i
         cluster.launch(node).unwrap();
         cluster.wait_ready(node).await.unwrap();
     }
-    after_upgrade(&cluster).await;
     wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
     cluster.wait_for_hand_over(&[]).await.unwrap();
     parties.open(&old, &pending).await;

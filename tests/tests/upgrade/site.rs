@@ -78,9 +78,7 @@ impl UpgradeCluster {
         if shutdown == Shutdown::Drained {
             ctl(["member", "drain", &name]).cluster(&self.cluster).release(to).expect(0).await;
             let status = self.cluster.stop(node).await.unwrap();
-            // Version 0.2.0 can crash after it has stopped, if a background thread is still in RocksDB.
-            let crashed_at_exit = status.code().is_none() && *from != Release::current_build();
-            assert!(status.success() || crashed_at_exit, "{name} of {from:?} ended with {status}");
+            assert!(status.success(), "{name} of {from:?} ended with {status}");
         } else {
             self.cluster.kill(node).unwrap();
         }

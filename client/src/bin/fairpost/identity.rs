@@ -145,9 +145,6 @@ impl Subcommands {
                     identity.display(),
                     loaded_identity.address()
                 );
-                if let Some(reason) = loaded_identity.standing(None, now).refused_at_level_1 {
-                    say!("Note: {}.", check::level_1_note(&reason));
-                }
                 if let Some(old_address) = install_result.address_before {
                     say!(
                         "The new certificate changes the capitalization of your address, which was {old_address}: \
@@ -176,12 +173,6 @@ fn read_address(input: &str) -> Result<Address, UsageError> {
     if address.as_str() != input {
         say!(
             "The address you entered was normalized to {address}. Certificates and mails will use that form."
-        );
-    }
-    if address.as_str().bytes().any(|byte| byte.is_ascii_uppercase()) {
-        say!(
-            "Your CA must certify {address} with exactly this letter case: clusters at feature level 1 compare \
-             addresses case-sensitively."
         );
     }
     Ok(address)

@@ -13,8 +13,6 @@ const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
 const SUBJECT_KEY_ID: &[u8] = &[0x55, 0x1d, 0x0e];
 /// authorityKeyIdentifier (RFC 5280 §4.2.1.1).
 const AUTHORITY_KEY_ID: &[u8] = &[0x55, 0x1d, 0x23];
-/// The OID prefix of the RSA signature algorithms (RFC 8017 §A.2).
-const RSA_OID_PREFIX: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01];
 
 /// An ASN.1 value.
 #[derive(Clone, Copy)]
@@ -92,13 +90,6 @@ pub(crate) fn addresses(der: &[u8]) -> Vec<String> {
     let names = extension(der, SUBJECT_ALT_NAME).into_iter().flat_map(|names| names.elements());
     let addresses = names.filter(|name| name.has_context_tag(1));
     addresses.map(|address| String::from_utf8_lossy(address.content).into_owned()).collect()
-}
-
-/// Whether an RSA key signed the certificate.
-pub(crate) fn is_signed_with_rsa(der: &[u8]) -> bool {
-    let algorithm = elements(der).next().and_then(|certificate| certificate.elements().nth(1));
-    let oid = algorithm.and_then(|algorithm| algorithm.elements().next());
-    oid.is_some_and(|oid| oid.content.starts_with(RSA_OID_PREFIX))
 }
 
 /// The fields of the part of a certificate that is signed.

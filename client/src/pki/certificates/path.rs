@@ -14,7 +14,6 @@
 //! The search is bounded, however many certificates have the same name ([`MAX_VISITS`], [`MAX_ISSUER_CANDIDATES`]).
 
 use fairpost_proto::cert_chain::{self, Anchor, Chain};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 
 use super::asn1::Certificate;
@@ -204,21 +203,15 @@ fn claimed_anchor(chain: &Chain, anchors: &[Anchor]) -> Option<String> {
     Some(issuer.subject().to_owned())
 }
 
-/// Checks, by the rules of feature level `level`, that each certificate is valid for this purpose and signed by the
-/// next one.
-pub(crate) fn check_links(
-    level: FeatureLevel,
-    chain: &Chain,
-    address: &str,
-    at: Timestamp,
-) -> Result<(), cert_chain::Error> {
-    match chain.verify_at(level, &[], address, at) {
+/// Checks that each certificate is valid for this purpose and signed by the next one.
+pub(crate) fn check_links(chain: &Chain, address: &str, at: Timestamp) -> Result<(), cert_chain::Error> {
+    match chain.verify(&[], address, at) {
         Ok(()) | Err(cert_chain::Error::NoAnchor { .. }) => {}
         other => return other,
     }
     for (index, authority) in chain.certificates().iter().enumerate().skip(1) {
         let lower_chain = Chain::parse(chain.certificates().iter().take(index).cloned().collect())?;
-        lower_chain.verify_at(level, &[Anchor::parse(authority.clone())?], address, at)?;
+        lower_chain.verify(&[Anchor::parse(authority.clone())?], address, at)?;
     }
     Ok(())
 }

@@ -1,12 +1,11 @@
 //! Whether an identity is valid at a given time, and trusted by a cluster.
 
 use fairpost_proto::cert_chain::{self, Chain};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
 use super::{Identity, untrusted_cert_advice};
-use crate::pki::certificates::{is_signed_with_rsa, path};
+use crate::pki::certificates::path;
 
 /// Whether an identity is valid and trusted, and if not, how its owner can fix that.
 #[derive(Clone, Debug)]
@@ -18,8 +17,6 @@ pub struct Validity {
     pub believed: Option<bool>,
     /// The problem, if there is one.
     pub problem: Option<ValidityProblem>,
-    /// Why clusters of level 1 reject it, although it is valid under the current rules; `None` if they accept it too.
-    pub refused_at_level_1: Option<String>,
 }
 
 /// The main fields of a person's certificate.
@@ -55,26 +52,12 @@ impl Identity {
                     .to_owned(),
             };
             let is_trusted = cluster.map(|_| false);
-            return Validity {
-                certificate: None,
-                believed: is_trusted,
-                problem: Some(problem),
-                refused_at_level_1: None,
-            };
+            return Validity { certificate: None, believed: is_trusted, problem: Some(problem) };
         };
         let address = self.address.as_str();
-        let verify_at_level = |level| match cluster {
-            Some(cluster) => chain.verify_at(level, cluster.view().anchors(), address, now),
-            None => path::check_links(level, chain, address, now),
-        };
-        let result = verify_at_level(FeatureLevel::NEWEST);
-        let refused_at_level_1 = match (&result, verify_at_level(FeatureLevel::FIRST)) {
-            (Ok(()), Err(problem)) => Some(problem.to_string()),
-            // Level 1 rejects RSA. The check above misses that if the issuer's certificate is unavailable.
-            (Ok(()), Ok(())) if chain.certificates().last().is_some_and(|last| is_signed_with_rsa(last)) => {
-                Some("the certificate's issuer signs with RSA".to_owned())
-            }
-            _ => None,
+        let result = match cluster {
+            Some(cluster) => chain.verify(cluster.view().anchors(), address, now),
+            None => path::check_links(chain, address, now),
         };
         let issuer =
             leaf_only(chain).and_then(|leaf| path::last_issuer_name(&leaf, address, leaf.not_before()));
@@ -88,7 +71,7 @@ impl Identity {
             found: problem.to_string(),
             advice: untrusted_cert_advice::for_problem(&problem).to_owned(),
         });
-        Validity { certificate: Some(certificate), believed: is_trusted, problem, refused_at_level_1 }
+        Validity { certificate: Some(certificate), believed: is_trusted, problem }
     }
 }
 

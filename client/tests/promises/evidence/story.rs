@@ -8,7 +8,6 @@ use fairpost::file_import::FileType;
 use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::evidence_log_leaf::Leaf;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 
 use super::{PostedMail, assert_has, replaced, run, save_for_inspection};
@@ -311,7 +310,7 @@ async fn authentication_is_read_from_the_receipt() {
     recipient.install(&issued, now).unwrap();
     let receipt = recipient.sign(Nrr(MailReference::to(mail.nro()))).unwrap();
     let anchors = &posted.world.trust.view().constitution().anchors;
-    receipt.signer().verify_at(FeatureLevel::FIRST, anchors, address.as_str(), now).unwrap();
+    receipt.signer().verify(anchors, address.as_str(), now).unwrap();
     let plain = posted.proof(Verdict::Released);
     let leaf = Leaf { evidence: Some(receipt.digest()), ..*plain.certificate.leaf() };
     let proof = Proof {

@@ -25,10 +25,9 @@ use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, SharePar
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_witness::denial::{PastEpochs, UnprovenAnswer as _};
+use fairpost_witness::denial::PastEpochs;
 use fairpost_witness::records::may_answer;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::Semaphore;
@@ -36,8 +35,7 @@ use tokio::time::{Instant, timeout};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
-use super::compare_peer_responses::ResponseComparisonKey;
-use super::request_forwarding::{RequestForwarder, TargetEpoch, is_from_legacy_server, verify_watch_stream};
+use super::request_forwarding::{RequestForwarder, TargetEpoch, verify_watch_stream};
 use super::verify_peer_responses::is_valid_outcome;
 use super::{claimed_terms, evidence_deleted_error, request_timeout, wire_state};
 use crate::api::admission::{Admission, Client};
@@ -70,26 +68,12 @@ macro_rules! routed {
     ($router:ident, $request:ident, $call:ident, $method:expr, $from_record:expr) => {{
         let started_at = Instant::now();
         let timeout = request_timeout(&$request, $router.limit);
-        let (forwarder, message) = match $router.route($method, &$request).await? {
+        let forwarder = match $router.route($method, &$request).await? {
             Route::History(record) => return Ok(Response::new($from_record(*record))),
-            Route::Forward(forwarder) => (forwarder, $request.into_inner()),
-            Route::Engine(engine) => {
-                // A legacy server passes on any denial, so other members must confirm it first. Only a cluster with
-                // several epochs forwards requests.
-                if !is_from_legacy_server(&$request) || !engine.contact.ledger.tenure().is_bounded() {
-                    return engine.exchange.$call($request).await;
-                }
-                let message = $request.get_ref().clone();
-                let response = Box::pin(engine.exchange.$call($request)).await;
-                let denial = ResponseComparisonKey::of(&response).filter(ResponseComparisonKey::is_denial);
-                match denial
-                    .and_then(|denial| RequestForwarder::for_denial_confirmation(&$router.history, &engine, &denial))
-                {
-                    Some(forwarder) => (forwarder, message),
-                    None => return response,
-                }
-            }
+            Route::Engine(engine) => return engine.exchange.$call($request).await,
+            Route::Forward(forwarder) => forwarder,
         };
+        let message = $request.into_inner();
         let call = async |mut client: super::request_forwarding::Client, request| client.$call(request).await;
         Box::pin(forwarder.forward(message, timeout.saturating_sub(started_at.elapsed()), false, call)).await
     }};
@@ -257,10 +241,9 @@ impl RequestRouter {
         let request_bytes = signed_request.clone();
         let trust = self.history.trust();
         let epoch = record.epoch;
-        // The newest level suits every epoch, because it accepts all requests that an earlier level did.
         let verification = self.admission.run_check(&client, &request_bytes, move || {
             let view = trust.view_of(epoch).unwrap_or(trust.view());
-            coordinator::admit(view, FeatureLevel::NEWEST, method, &signed_request, &nro, evidence.as_deref())
+            coordinator::admit(view, method, &signed_request, &nro, evidence.as_deref())
         });
         verification.await?;
         match record.dropped {

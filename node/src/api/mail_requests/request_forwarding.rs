@@ -1,16 +1,11 @@
 //! Forwards a party's request to members that may have the exchange.
 //!
-//! A forwarded request is not forwarded again. Version 0.1.0-2 instead passes requests from one epoch to the next;
-//! those continue in the same direction, which prevents loops.
+//! A forwarded request is not forwarded again.
 //!
 //! A verdict or a proof is [verified](super::verify_peer_responses) before it is passed on.
 //!
 //! An answer that the client cannot verify is passed on only if [enough members](super::compare_peer_responses) give
-//! it. Version 0.1.0-2 passes on the first answer, so the member that it asks collects the denials instead
-//! ([`RequestForwarder::for_denial_confirmation`]).
-
-#[path = "../../compat/api/confirm_denials.rs"]
-mod compat;
+//! it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,11 +28,8 @@ use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::api::error;
 use crate::history_replication::{self, Peer};
 use crate::members::MemberChannel;
-pub(super) use compat::is_from_legacy_server;
 
 const FORWARDED_HEADER: &str = "fairpost-forwarded";
-/// The forwarding server's epoch, from which version 0.1.0-2 derives the direction.
-const FROM_EPOCH_HEADER: &str = "fairpost-from-epoch";
 
 pub(super) type Client = ExchangeClient<MemberChannel>;
 
@@ -51,7 +43,6 @@ pub(super) enum TargetEpoch {
 pub(super) struct RequestForwarder {
     /// In the order in which they are asked.
     peers: Vec<Peer>,
-    from_epoch: u32,
     tally: ResponseTally,
     /// The error to return if no peer can answer.
     fallback_error: Status,
@@ -69,16 +60,11 @@ impl RequestForwarder {
         if metadata.contains_key(FORWARDED_HEADER) {
             return Err(error::unavailable("this server has no record of the requested mail"));
         }
-        let caller_epoch =
-            metadata.get(FROM_EPOCH_HEADER).and_then(|epoch| epoch.to_str().ok()?.parse::<u32>().ok());
         let mut peers = history.peers();
-        peers.retain(|peer| match (direction, caller_epoch) {
-            (TargetEpoch::Later, _) => {
-                peer.is_current && peer.epoch > from_epoch.max(caller_epoch.unwrap_or_default())
-            }
-            (TargetEpoch::Earlier, Some(caller_epoch)) => peer.epoch < from_epoch.min(caller_epoch),
+        peers.retain(|peer| match direction {
+            TargetEpoch::Later => peer.is_current && peer.epoch > from_epoch,
             // A former member that has not reported which epochs it holds is most likely switched off.
-            (TargetEpoch::Earlier, None) => {
+            TargetEpoch::Earlier => {
                 peer.is_current || peer.holdings.is_some() || peer.epoch + 1 == from_epoch
             }
         });
@@ -91,7 +77,7 @@ impl RequestForwarder {
             TargetEpoch::Earlier => 0..from_epoch,
             TargetEpoch::Later => from_epoch + 1..trust.view().epoch() + 1,
         };
-        Ok(Self { peers, from_epoch, tally: ResponseTally::new(trust, epochs), fallback_error })
+        Ok(Self { peers, tally: ResponseTally::new(trust, epochs), fallback_error })
     }
 
     pub(super) fn with_fallback_error(self, fallback_error: Status) -> Self {
@@ -111,14 +97,14 @@ impl RequestForwarder {
         T: ForwardedResponse,
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let Self { peers, from_epoch, mut tally, fallback_error } = self;
+        let Self { peers, mut tally, fallback_error } = self;
         let deadline = Instant::now() + timeout;
         let mut peers = peers.into_iter();
         let mut pending_calls = FuturesUnordered::new();
         let mut overload_error = None;
         loop {
             for peer in peers.by_ref().take(if tally.is_empty() { 1 } else { usize::MAX }) {
-                let forwarded_request = build_forwarded_request(&request, from_epoch, peer.epoch, deadline);
+                let forwarded_request = build_forwarded_request(&request, peer.epoch, deadline);
                 let client = Client::new(if is_stream { peer.streams } else { peer.channel });
                 let client = client.max_decoding_message_size(limits::PARTY_REQUEST);
                 let (member, response) = (peer.member.key_id(), call(client, forwarded_request));
@@ -147,12 +133,11 @@ impl RequestForwarder {
 
 fn build_forwarded_request(
     request: &PartyRequest,
-    from_epoch: u32,
     for_epoch: u32,
     deadline: Instant,
 ) -> Request<PartyRequest> {
     let mut forwarded_request = Request::new(request.clone());
-    for (name, value) in [(FORWARDED_HEADER, 1), (FROM_EPOCH_HEADER, from_epoch), (FOR_EPOCH, for_epoch)] {
+    for (name, value) in [(FORWARDED_HEADER, 1), (FOR_EPOCH, for_epoch)] {
         forwarded_request.metadata_mut().insert(name, value.into());
     }
     forwarded_request.set_timeout(deadline.saturating_duration_since(Instant::now()));
@@ -202,8 +187,8 @@ pub(super) fn verify_watch_stream(
     })
 }
 
-/// Whether the error only means that the member cannot answer. Version 0.1.0-2 returns `EPOCH_OVER` for any mail that
-/// it lacks, and a member that waits for its epoch returns `UNIMPLEMENTED`.
+/// Whether the error only means that the member cannot answer. One that waits for its epoch returns `UNIMPLEMENTED`,
+/// and this server finds out by itself whether an epoch is over.
 fn is_unable_to_answer(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unimplemented)
         || status.get_details_error_info().is_some_and(|info| info.reason == "EPOCH_OVER")
@@ -245,7 +230,6 @@ mod tests {
         let world = TestSigners::new();
         let forwarder = RequestForwarder {
             peers: members.iter().map(|(member, _)| peer(&world, *member)).collect(),
-            from_epoch: 1,
             tally: ResponseTally::new(Arc::new(world.trust()), 0..1),
             fallback_error: error::unavailable("retry"),
         };

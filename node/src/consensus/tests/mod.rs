@@ -10,7 +10,6 @@ mod forged_responses;
 mod fuzzing;
 mod kill;
 mod log;
-mod log_reset;
 mod lost_entries;
 pub(super) mod mocks;
 mod overtaken_heartbeats;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairpost_proto::feature_level::FeatureLevel;
 use openraft::storage::RaftLogStorageExt as _;
 use openraft::{CommittedLeaderId, EntryPayload};
 use tokio::sync::watch;
@@ -54,24 +53,15 @@ impl ForkedServer {
     }
 }
 
-async fn node_at(level: FeatureLevel) -> Node {
+async fn forked_node() -> Node {
     let node = Node::with_commands(4).await;
-    node.ledger.record_level(level).unwrap();
     node.set_checkpoint(CHECKPOINT).await;
     node
 }
 
 #[tokio::test]
-async fn level_4_restarts_for_every_fork() {
-    let node = node_at(FeatureLevel::FOURTH).await;
-    for was_unlocked_by_hand in [false, false, true] {
-        assert_eq!(ForkedServer::start(&node, was_unlocked_by_hand).alarm().await, None);
-    }
-}
-
-#[tokio::test]
-async fn level_5_restarts_once_an_hour() {
-    let node = node_at(FeatureLevel::FIFTH).await;
+async fn a_forked_server_restarts_once_an_hour() {
+    let node = forked_node().await;
     assert_eq!(ForkedServer::start(&node, false).alarm().await, None);
     node.truncate_fork(CHECKPOINT).await.unwrap();
     let alarm = ForkedServer::start(&node, false).alarm().await.unwrap();
@@ -80,8 +70,8 @@ async fn level_5_restarts_once_an_hour() {
 }
 
 #[tokio::test]
-async fn level_5_does_not_restart_for_large_branches() {
-    let mut node = node_at(FeatureLevel::FIFTH).await;
+async fn a_forked_server_does_not_restart_for_large_branches() {
+    let mut node = forked_node().await;
     let entries = (10..75).map(|index| Entry {
         log_id: LogId::new(CommittedLeaderId::new(1, 0), index),
         payload: EntryPayload::Normal(Proposal(Bytes::from(vec![0; 1 << 20]))),
@@ -93,7 +83,7 @@ async fn level_5_does_not_restart_for_large_branches() {
 
 #[tokio::test]
 async fn a_later_checkpoint_cancels_a_postponed_truncation() {
-    let node = node_at(FeatureLevel::FIFTH).await;
+    let node = forked_node().await;
     let server = ForkedServer::start(&node, true);
     let alarm = server.alarm().await.unwrap();
     assert!(alarm.contains("unlocked by hand"), "{alarm}");

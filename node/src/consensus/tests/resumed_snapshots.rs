@@ -4,7 +4,6 @@ use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Verdict;
 use futures::future::BoxFuture;
 
@@ -122,24 +121,8 @@ async fn a_snapshot_tells_the_clusters_level() {
     leader.add(7, Some(leader.world.command(5, Verdict::Withdrawn).into())).await;
     let machine = machine(&receiver, &[&leader]);
     send(&leader, &machine, usize::MAX).await.1.unwrap().install().await.unwrap();
-    assert_eq!(receiver.ledger.level(&receiver.world.view), FeatureLevel::SECOND);
+    assert_eq!(receiver.ledger.recorded_level(&receiver.world.view).get(), 2);
     assert_eq!(receiver.records(), leader.records());
-    // Versions without levels can no longer open the data directory.
-    let identity = std::fs::read_to_string(receiver.path().join("node.json")).unwrap();
-    assert!(identity.contains("\"format\": 5"), "{identity}");
-}
-
-#[tokio::test]
-async fn only_an_installed_snapshot_records_level_5() {
-    let (mut leader, receiver) = (Node::with_commands(2).await, Node::with_commands(1).await);
-    let upgrade = leader.world.upgrade(5, 3);
-    leader.add(6, Some(upgrade)).await;
-    leader.add(7, Some(leader.world.command(5, Verdict::Withdrawn).into())).await;
-    let machine = machine(&receiver, &[&leader]);
-    let staged_snapshot = send(&leader, &machine, usize::MAX).await.1.unwrap();
-    assert!(!receiver.ledger.uses_direct_rounds(&receiver.world.view));
-    staged_snapshot.install().await.unwrap();
-    assert!(receiver.ledger.uses_direct_rounds(&receiver.world.view));
 }
 
 #[tokio::test]

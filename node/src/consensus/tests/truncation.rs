@@ -1,6 +1,5 @@
 //! Tests of truncating a forked log, across all three databases.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -115,10 +114,6 @@ impl Node {
             node.add(sequence * 2 + 1, Some(command)).await;
         }
         node
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        self.folder.path()
     }
 
     pub(super) fn records(&self) -> Vec<Vec<u8>> {
@@ -381,23 +376,17 @@ async fn truncated_operator_commands_are_resubmitted() {
     }
     let (view, ledger) = (node.world.view.clone(), node.ledger.clone());
     let is_revoked = || ledger.is_revoked(&Digest::of(&certificate)).unwrap();
-    assert!(is_revoked() && ledger.level(&view) == FeatureLevel::NEWEST);
+    assert!(is_revoked() && ledger.recorded_level(&view) == FeatureLevel::NEWEST);
     node.truncate_fork(1).await.unwrap();
-    assert!(!is_revoked() && ledger.level(&view) == FeatureLevel::FIRST);
-    assert!(ledger.uses_direct_rounds(&view), "no truncation undoes level 5");
+    assert!(!is_revoked() && ledger.recorded_level(&view).get() == 1);
+    assert_eq!(ledger.level(&view).get(), 5, "no truncation undoes level 5");
     assert_eq!(
         node.witness.left_commands().unwrap().len(),
         2,
         "a command with too few approvals is not saved"
     );
     node.resubmit(None, [false; 3]).await;
-    assert!(is_revoked() && ledger.level(&view) == FeatureLevel::NEWEST);
-    let blocks = (2..=ledger.last()).map(|sequence| ledger.block(sequence).unwrap().unwrap());
-    let mut revoking = blocks.filter(|block| !block.revocations.is_empty());
-    assert!(
-        revoking.all(|block| block.raised.is_some()),
-        "a revocation follows the upgrade, as older servers cannot apply it"
-    );
+    assert!(is_revoked() && ledger.recorded_level(&view) == FeatureLevel::NEWEST);
 }
 
 #[tokio::test]
@@ -434,15 +423,8 @@ async fn a_truncated_opening_is_stored_without_unused_evidence() {
         let opening = node.witness.left_opening(&leaf.exchange, leaf.round).unwrap().unwrap();
         assert!(opening.size() < PADDING_BYTES, "{}: {} bytes", leaf.verdict, opening.size());
         let nro = voting_round::nro(&opening).unwrap();
-        let reopened_leaf = voting_round::open(
-            FeatureLevel::NEWEST,
-            &node.world.view,
-            &nro,
-            VotingRound::FIRST,
-            &opening,
-            leaf.time,
-        )
-        .unwrap();
+        let reopened_leaf =
+            voting_round::open(&node.world.view, &nro, VotingRound::FIRST, &opening, leaf.time).unwrap();
         assert_eq!(reopened_leaf, leaf);
     }
 }

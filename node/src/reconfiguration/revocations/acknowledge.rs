@@ -11,7 +11,6 @@ use fairpost_witness::quorums::RevocationConfirmations;
 use futures::future::{FutureExt as _, ready};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::sleep;
-use tonic::Code;
 
 use crate::history_replication::HistoryReplicator;
 use crate::members::MemberChannel;
@@ -74,8 +73,6 @@ async fn wait_for_confirmation(channel: MemberChannel, epoch: u32, certificate: 
             {
                 return;
             }
-            // Servers before version 0.3.0 lack this call, and count as having confirmed.
-            Err(status) if status.code() == Code::Unimplemented => return,
             _ => backoff.pause_briefly().await,
         }
     }

@@ -11,10 +11,9 @@ use fairpost_proto::ids::KeyId;
 use futures::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Code;
 use tracing::{debug, error, info};
 
-use super::collector::{Collector, Listing, Source};
+use super::collector::{Collector, Source};
 use super::list_file;
 use crate::host::clock;
 use crate::host::conditions::{ConditionKind, Conditions};
@@ -113,11 +112,6 @@ impl RevocationImporter {
             let has_changed = match Box::pin(collector.fetch(source, channel.clone(), is_current_epoch)).await
             {
                 Ok(has_changed) => has_changed,
-                // A server before version 0.3.0 submits its revocations to the next epoch's log instead.
-                Err(status) if status.code() == Code::Unimplemented => collector.put(
-                    source,
-                    Listing { is_complete: !is_current_epoch, has_ended: true, ..Listing::default() },
-                ),
                 Err(status) => {
                     debug!(member = server.name, %status, "failed to fetch a member's certificate revocations");
                     false

@@ -10,8 +10,7 @@
 //! 3. A revocation counts if the operators or CAs of either epoch have authorized it, or if `f + 1` members list it. So
 //!    it outlives its signers, whose keys revoke nothing after their removal.
 //! 4. A member submits and votes for nothing that relies on an inherited revocation
-//!    ([`crate::ledger::InheritedRevocations`]). The ledger's rules do not change, so this holds at every level.
-//! 5. After the hand-over the leader copies them into the log, for servers that are downgraded (`copy_to_log`).
+//!    ([`crate::ledger::InheritedRevocations`]).
 //!
 //! After a disaster recovery there are no old members. The new ones pool what was restored from backups
 //! ([`list_file`]), and the signers of every epoch count.
@@ -24,8 +23,6 @@
 
 mod acknowledge;
 pub mod collector;
-#[path = "../../compat/reconfiguration/copy_revocations_to_log.rs"]
-mod copy_to_log;
 mod inherit;
 pub mod list_file;
 #[cfg(test)]
@@ -36,7 +33,6 @@ pub use fairpost_witness::epoch::revocations::{CaKeys, Dates};
 
 use crate::store::{self, Ledger};
 pub(super) use acknowledge::acknowledge;
-pub(super) use copy_to_log::copy_to_log;
 pub(crate) use inherit::{RevocationImporter, load};
 
 /// The certificates that are revoked in this ledger's epoch, each with the earliest known time. A revocation of this

@@ -46,7 +46,6 @@ enum Cursor {
     Unlogged { index: u64 },
     Ledger { sequence: u64 },
     History { from: ExchangeId },
-    Claims { from: ExchangeId },
 }
 
 impl Cursor {
@@ -55,7 +54,6 @@ impl Cursor {
             Self::Unlogged { index } => (0, &index.to_be_bytes()),
             Self::Ledger { sequence } => (1, &sequence.to_be_bytes()),
             Self::History { from } => (2, from.as_bytes()),
-            Self::Claims { from } => (3, from.as_bytes()),
         };
         [&list_id.to_be_bytes()[..], &[part_tag], position].concat()
     }
@@ -71,16 +69,14 @@ impl Cursor {
             0 => Self::Unlogged { index: number()? },
             1 => Self::Ledger { sequence: number()? },
             2 => Self::History { from: ExchangeId::from_slice(position)? },
-            3 => Self::Claims { from: ExchangeId::from_slice(position)? },
             _ => return None,
         })
     }
 }
 
-/// Whether an honest member's page at this cursor lists its history.
+/// Whether an honest member's page at this cursor lists its history. Version 0.8.0 continues that in a further part.
 pub(super) fn lists_history(cursor: &[u8]) -> bool {
-    let parsed = cursor.first_chunk().and_then(|list_id| Cursor::parse(cursor, u64::from_be_bytes(*list_id)));
-    matches!(parsed, Some(Cursor::History { .. } | Cursor::Claims { .. }))
+    cursor.get(size_of::<u64>()).is_some_and(|part_tag| *part_tag >= 2)
 }
 
 impl StateExporter {
@@ -124,20 +120,18 @@ impl StateExporter {
                     .or(unknown_past_until(importer, is_previous_epoch_gone)
                         .map(PreviousEpochMailState::nothing))
             }
-            None => {
-                // Below level 4, a mail that an earlier epoch has claimed stays there, and is blocked in this one.
-                let claimed_mails = self.ledger.tenure().claimed_before();
-                Some(PreviousEpochMailState {
-                    is_blocked: claimed_mails.has(exchange)?,
-                    ..PreviousEpochMailState::nothing(claimed_mails.since)
-                })
-            }
+            None => Some(PreviousEpochMailState::nothing(self.boundary())),
         };
         let record = self.history.find(exchange)?;
         Ok(self
             .witness
             .engine(|engine| engine.closing(exchange, record, inherited_state))?
             .map(super::to_wire))
+    }
+
+    /// Without an importer, this member knows nothing of the mails that were created up to this time.
+    fn boundary(&self) -> Timestamp {
+        self.ledger.tenure().boundary().unwrap_or(Timestamp::EPOCH)
     }
 
     /// Lists, for [`Self::list`], the "unlogged" mails that the witness database has and the ledger lacks. Rebuilds
@@ -177,7 +171,7 @@ impl StateExporter {
             Some(importer) => {
                 importer.complete_since().or(unknown_past_until(importer, is_previous_epoch_gone))
             }
-            None => Some(self.ledger.tenure().claimed_before().since),
+            None => Some(self.boundary()),
         };
         let (complete_since, unlogged) =
             complete_since.zip(self.unlogged.lock().clone()).ok_or_else(not_ready_error)?;
@@ -205,7 +199,7 @@ impl StateExporter {
 
     /// The IDs at `cursor`, and the next cursor. The list has, in this order: the exchanges that are missing from the
     /// ledger (`unlogged`), the ledger's after the log prefix that the caller has (`held`), and on request those of the
-    /// history and of earlier epochs' claims.
+    /// history.
     fn read_page(
         &self,
         request: &ListExchangeIdsRequest,
@@ -240,17 +234,7 @@ impl StateExporter {
             Cursor::History { from } => {
                 let page = self.history.store().map(|store| store.exchange_ids(&from)).transpose()?;
                 let IdPage { ids, next } = page.unwrap_or_default();
-                (
-                    ids,
-                    Some(
-                        next.map_or(Cursor::Claims { from: IdPage::FIRST }, |from| Cursor::History { from }),
-                    ),
-                )
-            }
-            Cursor::Claims { from } => {
-                let IdPage { ids, next } =
-                    IdPage::of(self.ledger.tenure().claimed_before().exchanges(&from)?)?;
-                (ids, next.map(|from| Cursor::Claims { from }))
+                (ids, next.map(|from| Cursor::History { from }))
             }
         })
     }
@@ -293,9 +277,7 @@ mod tests {
     fn cursors_count_only_for_their_own_list() {
         let from = ExchangeId::new([7; 32]);
         let ledger = Cursor::Ledger { sequence: 9 };
-        for cursor in
-            [Cursor::Unlogged { index: 3 }, ledger, Cursor::History { from }, Cursor::Claims { from }]
-        {
+        for cursor in [Cursor::Unlogged { index: 3 }, ledger, Cursor::History { from }] {
             let bytes = cursor.to_bytes(1);
             assert_eq!([1, 2].map(|list_id| Cursor::parse(&bytes, list_id)), [Some(cursor), None]);
             assert_eq!(Cursor::parse(&bytes[..bytes.len() - 1], 1), None);

@@ -1,5 +1,4 @@
-//! State transfer between epochs, from level 4 on: the new epoch continues the exchanges that the old one had in
-//! flight.
+//! State transfer between epochs: the new epoch continues the exchanges that the old one had in flight.
 //!
 //! # Specification
 //!

@@ -52,7 +52,7 @@ pub(super) async fn resubmit(
     let mut pending: Vec<(CommandEffect, Command)> =
         saved_commands.filter_map(|command| Some((approved_effect(view, &command)?, command))).collect();
     loop {
-        let (level, mut still_pending) = (ledger.level(view), Vec::new());
+        let (level, mut still_pending) = (ledger.recorded_level(view), Vec::new());
         for (effect, command) in pending {
             let is_applied = match &effect {
                 CommandEffect::Level(target_level) => level >= *target_level,

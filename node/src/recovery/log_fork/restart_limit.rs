@@ -1,8 +1,8 @@
 //! Decides when the server restarts to truncate a fork.
 //!
-//! Below level 5 it restarts at once. At level 5 a forked member still decides mails in direct rounds, which a restart
-//! interrupts, and a Byzantine leader can fork the log again and again. So the member stores the plan for its next
-//! start and raises an alarm instead, for as long as there is a [`RestartBlocker`]. It drops the plan if a later
+//! Without direct rounds it restarts at once. Otherwise a forked member still decides mails in direct rounds, which a
+//! restart interrupts, and a Byzantine leader can fork the log again and again. So the member stores the plan for its
+//! next start and raises an alarm instead, for as long as there is a [`RestartBlocker`]. It drops the plan if a later
 //! checkpoint arrives meanwhile. Tests: `consensus/tests/postponed_truncation.rs`.
 
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const MAX_BRANCH_BYTES: u64 = 64 << 20;
 /// Interval between checks whether a postponed truncation is still needed, and allowed by now.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why a member at level 5 does not restart now.
+/// Why a member does not restart now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RestartBlocker {
     ManualUnlock,
@@ -77,7 +77,7 @@ impl RestartLimiter {
     pub(crate) async fn run(self) -> Result<(), Error> {
         let mut fork_point = self.fork_point.subscribe();
         while let Ok(Some(truncate_to)) = fork_point.wait_for(Option::is_some).await.map(|to| *to) {
-            if !self.ledger.uses_direct_rounds(&self.view) || self.wait_until_allowed(truncate_to).await? {
+            if !self.view.quorum().has_direct_rounds() || self.wait_until_allowed(truncate_to).await? {
                 self.restart.send_replace(Some(truncate_to));
                 break;
             }

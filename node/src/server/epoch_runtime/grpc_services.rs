@@ -188,7 +188,7 @@ fn routes(
     shutdown: &watch::Receiver<bool>,
 ) -> Routes {
     let EngineContext { shared, config, trust, index, .. } = *context;
-    let ConsensusComponents { contact, token_replication, header_lookup, log_reset, has_share, .. } =
+    let ConsensusComponents { contact, token_replication, header_lookup, stall_monitor, has_share, .. } =
         components;
     let admission = || Arc::clone(&shared.admission);
     let space = contact.space.clone();
@@ -220,7 +220,7 @@ fn routes(
         admission: admission(),
         contact,
         heads: header_lookup,
-        healing: log_reset,
+        stall_monitor,
         calls: call_limit,
         halted: shutdown,
     };

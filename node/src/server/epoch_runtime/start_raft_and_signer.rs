@@ -22,7 +22,7 @@ use crate::host::stages::Stage;
 use crate::host::{clock, cores};
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::keys::{KeyShareAvailability, KeyShareFile, KeyShareProvider};
-use crate::ledger::EpochHandoverStage;
+use crate::ledger::HandoverStage;
 use crate::members::{MemberClients, PeerRpcClient};
 use crate::reconfiguration::boundary::Boundary;
 use crate::reconfiguration::driver;
@@ -31,8 +31,8 @@ use crate::reconfiguration::revocations::{self, RevocationImporter};
 use crate::reconfiguration::state_transfer::StateImporter;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_fork::restart_limit::RestartLimiter;
-use crate::recovery::raft_log_reset::UncommittedRequestCounter;
-use crate::recovery::{apply_log_reset, evidence_retention, log_fork, raft_log_reset};
+use crate::recovery::log_stall::{self, StallMonitor, UncommittedRequestCounter};
+use crate::recovery::{evidence_retention, log_fork};
 use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::raft_log_access::SignerRaftLogReader;
@@ -53,7 +53,7 @@ pub(super) struct ConsensusComponents {
     pub(super) log: consensus::LogStore,
     pub(super) token_replication: signature_replication::ReplicationHandle,
     pub(super) header_lookup: LogHeaderLookup,
-    pub(super) log_reset: raft_log_reset::LogResetHandle,
+    pub(super) stall_monitor: StallMonitor,
     /// The signed views and start times of this epoch and of the next, where they exist.
     pub(super) signed_config: Option<ClusterSignedConfig>,
     pub(super) next_config: Option<ClusterSignedConfig>,
@@ -61,12 +61,11 @@ pub(super) struct ConsensusComponents {
     pub(super) has_share: bool,
 }
 
-/// Raft's log and the witness store, after any truncation or reset that the previous run has planned.
+/// Raft's log and the witness store, after any truncation that the previous run has planned.
 struct Stores {
     log: consensus::LogStore,
     witness: signing::store::Store,
     signing_state: SigningState,
-    era_start: Option<fairpost_proto::raft_log_reset::ResetStartingPoint>,
 }
 
 pub(super) async fn start(
@@ -80,7 +79,7 @@ pub(super) async fn start(
     let identity = &shared.member_state.identity;
     let has_share = share.held() != KeyShareAvailability::Nothing;
     let (signed_config, next_config) = restore_tenure(context)?;
-    let Stores { log, witness: witness_store, signing_state, era_start } =
+    let Stores { log, witness: witness_store, signing_state } =
         Box::pin(recover_stores(context, share.as_mut())).await?;
     let (blame_task, blame) = misbehavior::MisbehaviorRecorder::open(
         misbehavior::Options { trust: Arc::clone(trust), clock: clock::now },
@@ -91,9 +90,6 @@ pub(super) async fn start(
     let state_machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::clone(&peer_client));
     let state_machine =
         state_machine.ending(state_machine::SnapshotEndIndexPolicy::new(witness_store.clone(), log.clone()));
-    let state_machine = state_machine.agreeing(
-        era_start.as_ref().map(apply_log_reset::agreed).transpose().map_err(apply_log_reset::Error::from)?,
-    );
     let highest_conflict = state_machine.highest_conflict();
     let raft = Box::pin(start_raft(context, &log, state_machine, &peers)).await?;
 
@@ -185,28 +181,24 @@ pub(super) async fn start(
     };
     tasks.spawn(header_lookup.clone().compare_with_members(index, Arc::clone(&peer_client)));
     let space = databases.space.clone();
-    let log_reset = raft_log_reset::LogResetHandle::new(raft_log_reset::Options {
+    let stall_monitor = StallMonitor::new(log_stall::Options {
         view,
         index,
-        identity: Arc::clone(identity),
         ledger: ledger.clone(),
-        log: log.clone(),
         witness,
         consensus: raft,
         members: peer_client,
-        waiting: contact.waiting.clone(),
-        has_room: Box::new(move || space.write_policy() == LowDiskWritePolicy::All),
-        beginning: era_start,
-        begins: signals.new_era.clone(),
+        uncommitted_requests: contact.waiting.clone(),
+        has_disk_space: Box::new(move || space.write_policy() == LowDiskWritePolicy::All),
         conditions: shared.conditions.clone(),
     });
-    tasks.spawn(log_reset.clone().run(tasks.shutdown_signal()));
+    tasks.spawn(stall_monitor.clone().run(tasks.shutdown_signal()));
     Ok(ConsensusComponents {
         contact,
         log,
         token_replication,
         header_lookup,
-        log_reset,
+        stall_monitor,
         signed_config,
         next_config,
         state_importer,
@@ -225,10 +217,7 @@ fn restore_tenure(
     let (signed_config, next_config) = (files.signed_config(trust)?, files.next(trust)?);
     driver::end_epoch(tenure, files.successor(trust)?.as_ref(), next_config.as_ref());
     if files.may_be_frozen() {
-        tenure.reach(EpochHandoverStage::Frozen);
-    }
-    if let Some(claims) = files.claims()? {
-        tenure.reach(EpochHandoverStage::Closed(Arc::new(claims)));
+        tenure.reach(HandoverStage::Frozen);
     }
     if files.is_rejoined() {
         // Record that this server may have done more in the epoch than its files show.
@@ -236,29 +225,18 @@ fn restore_tenure(
     }
     if let Some(signed_config) = &signed_config {
         revocations::load(&context.config.data, tenure.revocations())?;
-        let previous =
-            trust.view().epoch().checked_sub(1).and_then(|previous_epoch| trust.view_of(previous_epoch));
         let shared = context.shared;
         let boundary =
             cores::blocking(|| Boundary::find(signed_config, &shared.config().data, &shared.history));
         if trust.view().epoch() >= shared.history.trust().view().epoch() {
             boundary.report(signed_config, &shared.conditions);
         }
-        tenure.begin(boundary.time, previous.unwrap_or(trust.view()).quorum().q());
-        let previous_member_count = previous
-            .filter(|_| !signed_config.is_after_loss())
-            .map_or(0, |previous| previous.members().len());
-        for member in (0..).take(previous_member_count) {
-            if let Some(claims) = files.claims_before(member)? {
-                tenure.hear(member, claims);
-            }
-        }
+        tenure.begin(boundary.time);
     }
     Ok((signed_config, next_config))
 }
 
-/// Opens the importer of the previous epoch's closings and attaches it to the tenure, if that epoch hands over by
-/// closings.
+/// Opens the importer of the previous epoch's closings and attaches it to the tenure, unless that epoch is lost.
 fn open_state_importer(
     EngineContext { shared, trust, databases, .. }: &EngineContext<'_>,
     signed_config: Option<&ClusterSignedConfig>,
@@ -278,7 +256,7 @@ fn open_state_importer(
     Ok(state_importer)
 }
 
-/// Opens the Raft log and the witness database, and carries out any planned log reset or truncation. A forgotten tenure
+/// Opens the Raft log and the witness database, and carries out any planned truncation. A forgotten tenure
 /// means that this server may have lost state; the witness's number is its signature counter.
 async fn recover_stores(
     context: &EngineContext<'_>,
@@ -331,15 +309,6 @@ async fn recover_stores(
     if witness.rolled_back()?.is_some() {
         log.mark_rolled_back();
     }
-    let voters = VoterSet::new(view, Arc::clone(identity)).members();
-    let era_start = apply_log_reset::resume(&apply_log_reset::LogResetContext {
-        view,
-        ledger,
-        log: &log,
-        witness: &witness,
-        voters,
-    })
-    .await?;
     if let Some(truncate_to) = log_fork::planned(ledger, &log, &witness).await? {
         let removed_entries = log_fork::truncate_fork(truncate_to, view, ledger, &log, &witness).await?;
         warn!(
@@ -360,7 +329,7 @@ async fn recover_stores(
     if let Err(error) = prepare_for_handover.await {
         warn!(%error, "cannot check which log entries and revocations this server has outside its ledger");
     }
-    Ok(Stores { log, witness, signing_state, era_start })
+    Ok(Stores { log, witness, signing_state })
 }
 
 async fn start_raft(
@@ -397,7 +366,7 @@ fn manual_unlock_probe(
     }
 }
 
-/// At level 5, keeps a leader from filling the disk with entries that no quorum signs.
+/// With direct rounds, keeps a leader from filling the disk with entries that no quorum signs.
 fn limit_log_growth(
     raft: &consensus::RaftHandle,
     view: Arc<View>,
@@ -408,8 +377,8 @@ fn limit_log_growth(
         // A ledger that is being rebuilt may not have reached the checkpoint yet.
         let checkpoint = log_fork::checkpoint(&ledger, &witness).min(ledger.last());
         // If the ledger is unreadable, the whole log counts.
-        ledger
-            .uses_direct_rounds(&view)
+        view.quorum()
+            .has_direct_rounds()
             .then(|| log_fork::first_index_after(checkpoint, &ledger).unwrap_or(0))
     });
 }

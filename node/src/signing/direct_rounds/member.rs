@@ -26,9 +26,7 @@ const CONSULT_TIMEOUT: Duration = ROUND_TIME;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    #[error(
-        "this server takes no part in direct rounds: they need feature level 5, and at least four members"
-    )]
+    #[error("this server takes no part in direct rounds: they need at least four members")]
     Disabled,
     #[error("too many concurrent calls from this member")]
     Overloaded,

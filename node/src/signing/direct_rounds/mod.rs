@@ -13,7 +13,7 @@
 //! | `marked_mails` | drives the mails for which this member has signed something |
 //! | `missed_proofs` | fetches the proofs that this member has missed or lost |
 //!
-//! None of them does anything below feature level 5, or in a cluster that tolerates no Byzantine member.
+//! None of them does anything in a cluster that tolerates no Byzantine member.
 //!
 //! # Guarantees
 //!
@@ -34,8 +34,8 @@ mod steps;
 
 use std::collections::HashMap;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use fairpost_api::tls::ConcurrencyLimit;
@@ -44,7 +44,6 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_witness::messages::advance::{AdvanceRequest, MailProgress};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::sleep_until;
 
 pub(crate) use self::drivers::{LogResult, Submission};
 pub(crate) use self::log_stall::Arrival;
@@ -56,9 +55,9 @@ pub(super) use self::{member::MAX_CALLS_PER_MEMBER, requests::DRIVER_LIMITS};
 use super::signature_replication::ReplicationHandle;
 use super::voting_rounds::NewRoundTrigger;
 use super::{Error, SigningHandle};
+use crate::host::cores;
 use crate::host::shutdown::wait_for_shutdown;
-use crate::host::{cores, ticker};
-use crate::ledger::{DecidedMailRecord, EpochHandoverStage};
+use crate::ledger::DecidedMailRecord;
 use crate::members::PeerRpcClient;
 use crate::store::VerifiedThresholdSignature;
 
@@ -111,15 +110,18 @@ impl DirectRounds {
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
-        self.witness().ledger().uses_direct_rounds(&self.witness().member().view)
+        // A direct round would overtake the log in the tests of its recovery.
+        static IS_LOG_ONLY: LazyLock<bool> =
+            LazyLock::new(|| cfg!(test_switches) && std::env::var_os("FAIRPOST_TEST_LOG_ONLY").is_some());
+        self.witness().member().view.quorum().has_direct_rounds() && !*IS_LOG_ONLY
     }
 
-    /// Runs the background tasks, from the time when the level allows them until the epoch's end.
+    /// Runs the background tasks until the epoch's end.
     pub(crate) async fn run(self) {
+        if !self.is_enabled() {
+            return;
+        }
         let tasks = async {
-            while !self.is_enabled() {
-                sleep_until(ticker::next(CHECK_INTERVAL)).await;
-            }
             tokio::join!(Box::pin(self.drive_marked_mails()), Box::pin(self.fetch_missed_proofs()));
         };
         tokio::select! {
@@ -211,7 +213,7 @@ impl DirectRounds {
         let (mut stop, tenure) = (self.0.options.stop.clone(), self.witness().ledger().tenure());
         tokio::select! {
             () = wait_for_shutdown(&mut stop) => {}
-            () = tenure.reached(|stage| matches!(stage, EpochHandoverStage::Frozen)) => {}
+            () = tenure.frozen() => {}
         }
     }
 }

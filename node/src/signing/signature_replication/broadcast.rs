@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::debug;
 
-use crate::ledger::{EpochHandoverStage, EpochTimeRange};
+use crate::ledger::EpochTimeRange;
 use crate::members::PeerRpcClient;
 use crate::messages::{ReplicatedThresholdSignature, TOKENS};
 
@@ -51,11 +51,7 @@ async fn wait_for_batch(max_wait: Duration, queue_length: usize, tenure: &EpochT
     if queue_length >= TOKENS {
         return;
     }
-    let _ = timeout(
-        max_wait,
-        tenure.reached(|stage| matches!(stage, EpochHandoverStage::Stopped | EpochHandoverStage::Frozen)),
-    )
-    .await;
+    let _ = timeout(max_wait, tenure.stopped()).await;
 }
 
 #[cfg(test)]
@@ -63,6 +59,7 @@ mod tests {
     use futures::poll;
 
     use super::*;
+    use crate::ledger::HandoverStage;
 
     #[tokio::test]
     async fn a_full_call_is_sent_without_delay() {
@@ -75,7 +72,7 @@ mod tests {
         let ownership = EpochTimeRange::default();
         let mut batch_wait = std::pin::pin!(wait_for_batch(Duration::from_secs(3600), 0, &ownership));
         assert!(poll!(batch_wait.as_mut()).is_pending());
-        ownership.reach(EpochHandoverStage::Stopped);
+        ownership.reach(HandoverStage::Stopped);
         assert!(poll!(batch_wait).is_ready());
     }
 }

@@ -9,7 +9,7 @@
 //! the usual way. Certificates are requested as if a client were waiting.
 //!
 //! The scan works in small steps, and pauses between them while the cluster is deciding new verdicts. Failures are
-//! retried with backoff, since other members may be down. At level 5, direct rounds take over after a few failures.
+//! retried with backoff, since other members may be down. Direct rounds take over after a few failures.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -79,17 +79,6 @@ impl Store {
         self.checkpoint.in_memory.fetch_max(sequence, Ordering::SeqCst) < sequence
     }
 
-    /// Durably sets the checkpoint to exactly this entry, at the start of an era. Only members that already had its
-    /// votes can present them.
-    pub async fn reset_checkpoint(&self, sequence: u64) -> Result<(), Error> {
-        let mut ops = WriteOps::new();
-        ops.put(META, CHECKPOINT, sequence.to_be_bytes().to_vec());
-        self.writer.write(ops, Durability::Synced).await?;
-        self.checkpoint.in_memory.store(sequence, Ordering::SeqCst);
-        self.checkpoint.on_disk.store(sequence, Ordering::SeqCst);
-        Ok(())
-    }
-
     /// Adds a new checkpoint to `ops`. Returns the value to pass to [`Self::checkpoint_stored`] once they are synced.
     pub(super) fn put_checkpoint(&self, ops: &mut WriteOps) -> u64 {
         let sequence = self.checkpoint.in_memory.load(Ordering::SeqCst);

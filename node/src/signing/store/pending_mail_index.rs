@@ -10,13 +10,9 @@
 //! So every mail in the store is in the index, or in the log up to the watermark. The index can be used only with a
 //! ledger that contains the watermark entry. Otherwise the databases are compared in full: after an upgrade, or if a
 //! fork or a lost disk has removed that entry.
-//!
-//! Below feature level 4 no watermark is stored, because a downgraded server would vote without updating the index.
 
 use std::time::Duration;
 
-use fairpost_proto::cluster_config::View;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::ExchangeId;
 use tokio::time::sleep_until;
 use tracing::{info, warn};
@@ -81,12 +77,12 @@ impl Store {
     }
 
     /// Prunes the index periodically. It never returns.
-    pub async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger, view: &View) {
+    pub async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger) {
         let mut pruned_position = None;
         loop {
             let position = Some((ledger.edition(), ledger.last()));
             if pruned_position != position {
-                match self.prune_unlogged_mails(ledger, view).await {
+                match self.prune_unlogged_mails(ledger).await {
                     Ok(()) => pruned_position = position,
                     Err(Error::Store(store::Error::NoRoom { .. })) => {}
                     Err(error) => warn!(%error, "failed to update the index of pending mails; will retry"),
@@ -97,14 +93,14 @@ impl Store {
     }
 
     /// Removes the mails that the ledger has from the index, after rebuilding it if necessary.
-    pub async fn prune_unlogged_mails(&self, ledger: &Ledger, view: &View) -> Result<(), Error> {
+    pub async fn prune_unlogged_mails(&self, ledger: &Ledger) -> Result<(), Error> {
         // This can wait while the disk is nearly full.
         ledger.check_write_policy(LowDiskWritePolicy::NothingNew)?;
-        let (edition, keeps_watermark) = (ledger.edition(), ledger.level(view) >= FeatureLevel::FOURTH);
+        let edition = ledger.edition();
         match self.watermark(ledger)? {
             Watermark::BeyondLedger => return Ok(()),
-            Watermark::Invalid if keeps_watermark => self.rebuild_index(ledger, edition).await?,
-            Watermark::Invalid | Watermark::InLedger => {}
+            Watermark::Invalid => self.rebuild_index(ledger, edition).await?,
+            Watermark::InLedger => {}
         }
         let mut next = Some(IdPage::FIRST);
         while let Some(from) = next {
@@ -115,11 +111,7 @@ impl Store {
             }
             if !ops.is_empty() {
                 let Some(state) = ledger.state_in_edition(edition).await else { return Ok(()) };
-                if keeps_watermark {
-                    put_watermark(&mut ops, &state);
-                } else {
-                    ops.delete(META, WATERMARK);
-                }
+                put_watermark(&mut ops, &state);
                 self.writer.write(ops, Durability::Synced).await?;
             }
             next = page.next;

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::ledger::read_time;
 use crate::signing::persistent_state::PreviousEpochMailState;
-use crate::store::{Durability, IdPage, WriteOps};
+use crate::store::{self, Database, Durability, IdPage, WriteOps};
 
 /// Key prefix, followed by an exchange ID. A separate column family would stop released versions from opening the
 /// store.
@@ -46,6 +46,29 @@ pub enum MailIndex {
 
 fn key(exchange: &ExchangeId) -> Vec<u8> {
     [INHERITED_PREFIX, exchange.as_bytes()].concat()
+}
+
+pub(crate) fn put_inherited(ops: &mut WriteOps, exchange: &ExchangeId, inherited: &PreviousEpochMailState) {
+    let PreviousEpochMailState { since, is_blocked, voted: voted_round, certificate } = inherited;
+    let mut writer = Writer::new();
+    writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));
+    writer.uint(voted_round.map_or(0, VotingRound::get).into());
+    writer.bytes_or_null(certificate.as_ref().map(QuorumCertificate::to_bytes).as_deref());
+    ops.put(META, key(exchange), writer.finish());
+    pending_mail_index::add(ops, exchange);
+}
+
+pub(crate) fn put_completion(ops: &mut WriteOps, (undecidable_until, verdict_count): (Timestamp, u64)) {
+    let completion = Writer::new().array(2).uint(undecidable_until.millis()).uint(verdict_count).finish();
+    ops.put(META, TRANSFER_COMPLETE, completion);
+}
+
+pub(crate) fn has_inherited(database: &Database, exchange: &ExchangeId) -> Result<bool, store::Error> {
+    Ok(database.get(META, key(exchange))?.is_some())
+}
+
+pub(crate) fn has_completion(database: &Database) -> Result<bool, store::Error> {
+    Ok(database.get(META, TRANSFER_COMPLETE)?.is_some())
 }
 
 impl Store {
@@ -83,14 +106,8 @@ impl Store {
         evidence: &[ClientCommand],
         receipt: Option<ReceiptArrivalRecord>,
     ) -> Result<(), Error> {
-        let (PreviousEpochMailState { since, is_blocked, voted: voted_round, certificate }, mut ops) =
-            (inherited, WriteOps::new());
-        let mut writer = Writer::new();
-        writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));
-        writer.uint(voted_round.map_or(0, VotingRound::get).into());
-        writer.bytes_or_null(certificate.as_ref().map(QuorumCertificate::to_bytes).as_deref());
-        ops.put(META, key(exchange), writer.finish());
-        pending_mail_index::add(&mut ops, exchange);
+        let mut ops = WriteOps::new();
+        put_inherited(&mut ops, exchange, inherited);
         for ClientCommand { verdict, nro, evidence } in evidence {
             let record = write_client_command(*verdict, nro, evidence.as_deref());
             ops.put(FORK_EVIDENCE, fork_evidence_key(exchange, VotingRound::FIRST, &record), record);
@@ -126,16 +143,9 @@ impl Store {
     }
 
     /// Durably marks the state transfer as complete; see [`Self::completion`].
-    pub async fn put_completion(
-        &self,
-        (undecidable_until, verdict_count): (Timestamp, u64),
-    ) -> Result<(), Error> {
+    pub async fn put_completion(&self, completion: (Timestamp, u64)) -> Result<(), Error> {
         let mut ops = WriteOps::new();
-        ops.put(
-            META,
-            TRANSFER_COMPLETE,
-            Writer::new().array(2).uint(undecidable_until.millis()).uint(verdict_count).finish(),
-        );
+        put_completion(&mut ops, completion);
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 }

@@ -1,7 +1,6 @@
 //! Tests of a forked log, and of when a member that is alone on its branch truncates it.
 
 use bytes::Bytes;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Span, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 
@@ -73,12 +72,11 @@ async fn a_member_alone_on_its_branch_truncates_to_the_checkpoint() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn level_5_truncates_again_instead_of_resetting() {
+async fn a_member_truncates_again_after_two_failures() {
     let cluster = Cluster::start().await;
     cluster.net.commit(&cluster.world, cluster.world.upgrade(2, 3), Span::from_millis(0)).await;
     cluster.commit(1, Verdict::Released).await;
     cluster.wait_for_checkpoint(0..4, 2).await;
-    cluster.members[3].ledger.record_level(FeatureLevel::FIFTH).unwrap();
     for _ in 0..2 {
         cluster.members[3].store.count_left().await.unwrap();
     }

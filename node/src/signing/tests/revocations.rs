@@ -11,7 +11,7 @@ async fn inherited_revocations_get_no_vote() {
     let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::start_signing(folder.path(), &world).await;
     let tenure = node.ledger.tenure();
-    tenure.begin(Timestamp::EPOCH, 3);
+    tenure.begin(Timestamp::EPOCH);
     let votes_for = async |number, verdict| {
         let block = node.commit(&world, world.command(number, verdict)).await;
         assert_eq!(block.leaves.len(), 1, "the ledger records it either way");

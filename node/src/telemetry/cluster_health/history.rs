@@ -24,7 +24,7 @@ pub struct EpochHandoverStatus {
     pub epoch: u32,
     /// The latest possible deadline of its exchanges.
     pub until: String,
-    /// The quorum status of its own servers, if version 0.1.0-2 still runs them.
+    /// Always null. The manual of 0.8.0 shows this key.
     pub quorum: Option<QuorumStatus>,
     /// Whether a quorum of a later epoch has taken over its open exchanges.
     pub is_handed_over: bool,
@@ -65,14 +65,8 @@ struct Responses<'a> {
 }
 
 impl Report {
-    /// The full report on the cluster with this trust file. `previous_queries` holds the responses of the previous
-    /// epoch's servers, which need to be queried only if they run version 0.1.0-2.
-    pub fn of_cluster(
-        trust: &Trust,
-        queries: &[StatusQuery],
-        previous_queries: &[StatusQuery],
-        now: Timestamp,
-    ) -> Self {
+    /// The full report on the cluster with this trust file.
+    pub fn of_cluster(trust: &Trust, queries: &[StatusQuery], now: Timestamp) -> Self {
         let (view, mut report) = (trust.view(), Self::new(trust.view(), queries, now));
         let responses = Responses::new(view, queries);
         if responses.statuses.is_empty() {
@@ -80,10 +74,8 @@ impl Report {
         }
         let mut history_alarms = Vec::new();
         for past_view in (0..view.epoch()).rev().filter_map(|epoch| trust.view_of(epoch)) {
-            let (history, hand_over) = (
-                responses.replication_status(past_view),
-                responses.hand_over_status(past_view, previous_queries, now),
-            );
+            let (history, hand_over) =
+                (responses.replication_status(past_view), responses.hand_over_status(past_view));
             // A loss beyond the acknowledged one raises the alarm again.
             let mut acks = report.acknowledged.clone();
             acks.retain(|ack| HistoryLoss::parse(&ack.comment).is_none_or(|loss| loss.covers(&history)));
@@ -106,8 +98,7 @@ fn holding(status: &NodeStatus, epoch: u32) -> Option<&Holding> {
 }
 
 fn has_taken_over(status: &NodeStatus) -> bool {
-    let without_history = || status.has_taken_over || status.epoch_before_until_millis.is_none();
-    status.history.as_ref().map_or_else(without_history, |history| history.has_taken_over)
+    status.history.as_ref().is_some_and(|history| history.has_taken_over)
 }
 
 impl<'a> Responses<'a> {
@@ -130,15 +121,7 @@ impl<'a> Responses<'a> {
             self.statuses.iter().filter_map(|(member, status)| Some((&member.name, holding(status, epoch)?)));
         let (names, holdings): (Vec<&String>, Vec<&Holding>) = reported_holdings.unzip();
         let holds = names.iter().zip(holders(&holdings, quorum.f())).filter(|(_, holds)| *holds);
-        // Version 0.1.0-2 reports no holdings, but keeps each epoch that it took part in, in its ledger or its archive.
-        let legacy_holders = self.statuses.iter().filter(|(member, status)| {
-            status.history.is_none() && past_view.member_by_key(member.key_id()).is_some()
-        });
-        let mut holders: Vec<String> = holds
-            .map(|(name, _)| *name)
-            .chain(legacy_holders.map(|(member, _)| &member.name))
-            .cloned()
-            .collect();
+        let mut holders: Vec<String> = holds.map(|(name, _)| (*name).clone()).collect();
         holders.sort();
         let fetching = names.iter().zip(&holdings).filter(|(_, holding)| holding.expected_verdicts > 0);
         let fetching = fetching.map(|(name, holding)| FetchProgress {
@@ -177,31 +160,18 @@ impl<'a> Responses<'a> {
     }
 
     /// The status of a past epoch's hand-over. `None` if the epoch was lost, or nothing was recorded of its end.
-    fn hand_over_status(
-        &self,
-        past_view: &View,
-        previous_queries: &[StatusQuery],
-        now: Timestamp,
-    ) -> Option<EpochHandoverStatus> {
+    fn hand_over_status(&self, past_view: &View) -> Option<EpochHandoverStatus> {
         let (epoch, quorum) = (past_view.epoch(), self.view.quorum());
         let is_previous = epoch + 1 == self.view.epoch();
-        let old_statuses =
-            if is_previous { Responses::new(past_view, previous_queries).statuses } else { Vec::new() };
         let is_erased = |(index, member): &(u32, &Member)| {
             let reports_erasure = |status: &NodeStatus| {
                 holding(status, epoch).is_some_and(|holding| holding.erased.contains(index))
-            };
-            let reports_own_erasure = |status: &NodeStatus| {
-                status.epoch == epoch && status.next_epoch.is_some_and(|next| next.is_share_erased)
             };
             self.statuses.iter().filter(|(_, status)| reports_erasure(status)).count() > quorum.f()
                 || self
                     .statuses
                     .iter()
                     .any(|(reporter, status)| reporter.identity == member.identity && reports_erasure(status))
-                || old_statuses.iter().any(|(reporter, status)| {
-                    reporter.identity == member.identity && reports_own_erasure(status)
-                })
         };
         let unerased = (0..).zip(past_view.members()).filter(|member| !is_erased(member));
         let shares_left: Vec<String> = unerased.map(|(_, member)| member.name.clone()).collect();
@@ -227,7 +197,7 @@ impl<'a> Responses<'a> {
         Some(EpochHandoverStatus {
             epoch,
             until: deadlines.get(deadlines.len() / 2)?.to_string(),
-            quorum: (!old_statuses.is_empty()).then(|| Report::new(past_view, previous_queries, now).quorum),
+            quorum: None,
             // Shares are erased only after a hand-over, and that stays true whoever answers now.
             is_handed_over: taken_over >= quorum.q()
                 || shares_left.len() < past_view.members().len()
@@ -318,7 +288,7 @@ mod tests {
             status.history = Some(Holdings { epochs: vec![holding], newest_epoch: 1, has_taken_over: true });
         }
         change(&mut probes);
-        let mut report = Report::of_cluster(&TestSigners::new().trust_after_a_change(), &probes, &[], NOW);
+        let mut report = Report::of_cluster(&TestSigners::new().trust_after_a_change(), &probes, NOW);
         // Ignore the alarm about the fixture's CA.
         report.alarm_details.retain(|alarm| alarm.alarm.is_some_and(|kind| kind.starts_with("history")));
         report

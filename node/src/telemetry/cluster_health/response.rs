@@ -62,15 +62,12 @@ impl StatusResponse {
     ///
     /// # Errors
     ///
-    /// If that call has failed, although the member's version supports it.
+    /// If that call has failed.
     pub fn with_conditions(
         self,
         response: Result<tonic::Response<NodeConditions>, tonic::Status>,
     ) -> Result<Self, tonic::Status> {
-        let (metadata, mut reported, _) = match response {
-            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(self),
-            response => response?.into_parts(),
-        };
+        let (metadata, mut reported, _) = response?.into_parts();
         reported.conditions.truncate(MAX_CONDITIONS);
         reported
             .conditions

@@ -9,7 +9,7 @@ use super::{Alarm, MemberStatus, QuorumStatus, StatusResponse, links};
 /// Whether more than `f` members, and so an honest one, take part in direct rounds.
 pub(super) fn uses_direct_rounds(view: &View, responses: &[(&str, &StatusResponse)]) -> bool {
     let at_level =
-        responses.iter().filter(|(_, response)| response.status.level >= FeatureLevel::FIFTH.get().into());
+        responses.iter().filter(|(_, response)| response.status.level >= FeatureLevel::OLDEST.get().into());
     view.quorum().f() > 0 && at_level.count() > view.quorum().f()
 }
 

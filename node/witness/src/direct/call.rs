@@ -13,7 +13,7 @@ use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
-use super::rules::{self, EVIDENCE_LEVEL};
+use super::rules;
 use crate::ledger::voting_round;
 use crate::messages::advance::{AdvanceRequest, MailProgress};
 use crate::messages::signer::{MessageWithClusterId, SignerError, signed_by};
@@ -57,7 +57,7 @@ impl Proposal {
         };
         // No entry dates this opening. With the clock in its place, statements from before a receipt could expire the
         // mail.
-        let leaf = voting_round::open(EVIDENCE_LEVEL, view, &nro, last_round, opening, Timestamp::EPOCH)?;
+        let leaf = voting_round::open(view, &nro, last_round, opening, Timestamp::EPOCH)?;
         let repeats_certificate = voting_round::repeats_certificate(view, &leaf, opening);
         let mut statements =
             opening.statements.iter().filter_map(|bytes| Signed::<RoundChangeStatement>::parse(bytes).ok());
@@ -250,8 +250,7 @@ pub(super) fn check_evidence(
     ClientCommand { verdict, nro, evidence }: &ClientCommand,
     clock: Timestamp,
 ) -> Option<VerifiedEvidence> {
-    let verified_evidence =
-        evidence::check_at(EVIDENCE_LEVEL, view, *verdict, nro, evidence.as_deref(), clock);
+    let verified_evidence = evidence::check(view, *verdict, nro, evidence.as_deref(), clock);
     verified_evidence.ok().filter(|verified_evidence| verified_evidence.exchange == *exchange)
 }
 

@@ -8,7 +8,7 @@ use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 
 use super::call::{Proposal, acknowledges, check_evidence};
-use super::rules::{self, EVIDENCE_LEVEL, is_direct};
+use super::rules::{self, is_direct};
 use super::step::{DirectBatch, Step};
 use super::storage::DirectStorage;
 use crate::epoch::tenure::InheritedMailStatus;
@@ -46,7 +46,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         let mut reply = AdvanceReply { status, remaining_time, ..AdvanceReply::default() };
         let (stored_state, storage) = (&self.stored_state, self.stored_state.storage());
         let rounds = storage.rounds(exchange)?;
-        let receipt = self.first_receipt(EVIDENCE_LEVEL, exchange, &rounds)?;
+        let receipt = self.first_receipt(exchange, &rounds)?;
         if let (Some(nro), Some((_, expires))) = (call.nro(), call.dates) {
             if receipt.as_ref().is_some_and(|(seen_at, _)| *seen_at < expires) {
                 reply.receipt = ReceiptStatus::Recorded;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::merkle;
 use fairpost_proto::vote::Vote;
@@ -13,9 +12,6 @@ use crate::signing::safety_rules::{self, PriorSignatures, ReasonsToRetryVoting, 
 
 /// All rounds of the log are lower, so a direct promise ends them.
 const FIRST_NUMBER: u32 = 1_000_000_000;
-
-/// The level by which direct rounds check evidence. A ledger's own level can fall with a truncation.
-pub(super) const EVIDENCE_LEVEL: FeatureLevel = FeatureLevel::FOURTH;
 
 /// How long the log gets after a caller has first shown a mail, because a promise spoils the log's round.
 pub const READY_DELAY: Duration = Duration::from_secs(10);

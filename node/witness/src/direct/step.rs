@@ -8,7 +8,7 @@ use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 
 use super::call::{Proposal, VerifiedCall, check_evidence};
-use super::rules::{self, EVIDENCE_LEVEL, is_direct};
+use super::rules::{self, is_direct};
 use super::storage::{DirectStorage, DirectVote, DirectWrite};
 use crate::messages::advance::MemberStatus;
 use crate::signing::engine::{SigningEngine, write_in_progress};
@@ -170,7 +170,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         expires: Timestamp,
     ) -> Result<Option<Timestamp>, F::Error> {
         let (storage, exchange) = (self.stored_state.storage(), &call.exchange);
-        let stored_receipt = self.first_receipt(EVIDENCE_LEVEL, exchange, &storage.rounds(exchange)?)?;
+        let stored_receipt = self.first_receipt(exchange, &storage.rounds(exchange)?)?;
         let shown_evidence = self.stored_state.without_revoked_evidence(call.evidence.clone())?;
         let shown_receipt = shown_evidence.into_iter().find(|command| command.verdict == Verdict::Released);
         let mut receipts =
@@ -266,7 +266,7 @@ impl<F: DirectStorage> SigningEngine<F> {
                     || is_disabled!(stored_state.storage(), LapsedEvidence))
         });
         let findings = (certificate.is_some(), receipt);
-        let reasons = ReasonsToRetryVoting::of(EVIDENCE_LEVEL, view, expires, &answers, findings, clock);
+        let reasons = ReasonsToRetryVoting::of(view, expires, &answers, findings, clock);
         if is_ready && !reasons.is_empty() {
             step.status = MemberStatus::Ready;
         }

@@ -137,7 +137,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Builds the record, without evidence, of a verdict whose retention period has ended; `None` without its token.
-    /// This is needed after a log reset has undone an entry whose evidence was already erased.
+    /// An earlier release may have undone an entry whose evidence was already erased.
     fn erased_record(&self, certificate: &QuorumCertificate) -> Result<Option<VerdictRecord>, F::Error> {
         let (leaf, view) = (*certificate.leaf(), &self.stored_state.member.view);
         Ok(self.stored_state.storage().token(&leaf.exchange, leaf.verdict)?.map(|token| VerdictRecord {

@@ -3,6 +3,7 @@
 //! A member signs one [next view](next_view), which ends its [tenure]. It then freezes, and reports a [closing] for
 //! each exchange. The next epoch votes only after it has a quorum's closings and [revocations].
 
+pub mod claims;
 pub mod closing;
 pub mod import;
 pub mod merge_mail_states;

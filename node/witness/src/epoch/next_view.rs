@@ -2,11 +2,10 @@
 //!
 //! # Specification
 //!
-//! - The start time is later than everything that the signer has voted for, and than its own epoch's boundary. From
-//!   level 4 on it also lies shortly ahead of the signer's clock: asked for another, the member signs its own proposal.
+//! - The start time is later than everything that the signer has voted for, and than its own epoch's boundary. It also
+//!   lies shortly ahead of the signer's clock: asked for another, the member signs its own proposal.
 //! - Each member signs only one next view, and then asks the other members to sign it too. It must show them the
-//!   operator's own `epoch-start`, because a Byzantine member could otherwise have each member sign a different view,
-//!   or below level 4 a different start.
+//!   operator's own `epoch-start`, because a Byzantine member could otherwise have each member sign a different view.
 //! - If the start time has already passed, the members agree on a later one. Each member observes the earliest start
 //!   that it has signed.
 //! - A member signs no change that was cancelled there or has expired, unless the operators have reinstated it.
@@ -17,7 +16,6 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::EpochStart;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::key_ceremony::{NewShares, NewSharesError};
 use fairpost_proto::threshold_signing::Message;
@@ -106,9 +104,9 @@ impl ClusterSignedConfig {
         epoch::last_deadline(self.trust.view(), self.from)
     }
 
-    /// Whether the previous epoch hands over by state transfer (closings) instead of claims.
+    /// Whether the previous epoch hands over by state transfer (closings), which it does unless its servers are lost.
     pub fn has_closings(&self) -> bool {
-        self.trust.view().level() >= FeatureLevel::FOURTH && !self.is_after_loss()
+        !self.is_after_loss()
     }
 
     /// Whether this epoch results from a disaster recovery, in which the previous epoch's servers were lost.
@@ -180,8 +178,7 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
     /// requested.
     ///
     /// From then on this server votes for no mail that is created after the next epoch has begun. Everything that it
-    /// has voted for so far was created earlier. Below level 4 the others cannot move a start that has passed, so a
-    /// late server signs it unless it has voted for anything later.
+    /// has voted for so far was created earlier.
     ///
     /// # Errors
     ///
@@ -205,7 +202,7 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         }
         // A reinstated change never expires, so check it as of its last valid second.
         let check_time = if is_reinstated { change.until() } else { (self.clock)() };
-        change.check_now(trust, self.past.storage().level(trust.view()), check_time)?;
+        change.check_now(trust, check_time)?;
         let view = match proposal.view.get() {
             Some(view) => view,
             None => {
@@ -222,13 +219,13 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         // One change can result in several views, and members that sign different ones never make a quorum. So a
         // member's request must carry an operator's signature on this view: see `is_requested`.
         if let Requester::Member { operator_start } = requester
-            && !self.is_requested(view, start, operator_start)
+            && !self.is_requested(view, operator_start)
         {
             return Err(Error::Unrequested);
         }
         // The next epoch must repeat a certified expiry with its original time. With a longer grace period, verifiers
-        // would reject that time as too early.
-        if view.level() >= FeatureLevel::FOURTH && view.parameters().grace > trust.view().parameters().grace {
+        // would reject that time as too early. Levels below 4 allowed that, and their half-signed changes must end.
+        if view.level().get() >= 4 && view.parameters().grace > trust.view().parameters().grace {
             return Err(Error::LongerGrace);
         }
         let window = self.start_window();
@@ -237,8 +234,7 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         if start > latest_start {
             return Err(start_out_of_range);
         }
-        let uses_own_start = view.level() >= FeatureLevel::FOURTH && !window.contains(start);
-        let start = if uses_own_start { window.proposal } else { start };
+        let start = if window.contains(start) { start } else { window.proposal };
         if !self.is_after_boundary(start) || !self.stop_voting(start).map_err(Error::Witness)? {
             return Err(self
                 .latest_mail_after(window.earliest)
@@ -273,7 +269,6 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
     /// sign that too.
     ///
     /// With a fixed start, a reconfiguration would hang if the quorum needed a member that had voted on a later mail.
-    /// Below level 4 the start is fixed anyway, because that hand-over needs a single boundary between the epochs.
     fn move_start(
         &self,
         stored_choice: SignedNextConfig,
@@ -282,8 +277,7 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         let window = self.start_window();
         // Versions before 0.4.0 may have stored a start at or before the boundary, which must not be signed again.
         let replacement_start = (!self.is_after_boundary(stored_choice.from)).then_some(window.proposal);
-        let start = start.filter(|start| window.contains(*start)).or(replacement_start);
-        let Some(start) = start.filter(|_| stored_choice.view.level() >= FeatureLevel::FOURTH) else {
+        let Some(start) = start.filter(|start| window.contains(*start)).or(replacement_start) else {
             return Ok(stored_choice);
         };
         let moved_choice = SignedNextConfig { view: stored_choice.view, from: start };
@@ -303,17 +297,12 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         Ok(moved_choice)
     }
 
-    /// Whether `signed_request` proves that an operator has requested this view. Below level 4, where the start cannot
-    /// be moved afterwards, it must also name this start; but there, a cluster without operators needs no signature.
-    fn is_requested(&self, view: &View, start: Timestamp, signed_request: &[u8]) -> bool {
+    /// Whether `signed_request` proves that an operator has requested this view.
+    fn is_requested(&self, view: &View, signed_request: &[u8]) -> bool {
         let operators = &self.trust.view().constitution().operators;
-        let can_move_start = view.level() >= FeatureLevel::FOURTH;
-        let has_operator_signature = Signed::<EpochStart>::parse(signed_request).is_ok_and(|request| {
-            request.payload().view == view.digest()
-                && (can_move_start || request.payload().from == start)
-                && operators.iter().any(|key| request.verify(key).is_ok())
-        });
-        has_operator_signature || !can_move_start && operators.is_empty()
+        Signed::<EpochStart>::parse(signed_request).is_ok_and(|request| {
+            request.payload().view == view.digest() && operators.iter().any(|key| request.verify(key).is_ok())
+        })
     }
 
     fn start_window(&self) -> StartWindow {

@@ -32,7 +32,7 @@ pub fn start_after_loss(now: Timestamp, skew: Span) -> Timestamp {
     Timestamp::from_seconds(latest_creation.seconds()).unwrap_or(latest_creation)
 }
 
-/// The starts that a member signs at one moment, from level 4 on.
+/// The starts that a member signs at one moment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StartWindow {
     pub(super) earliest: Timestamp,

@@ -1,54 +1,29 @@
 //! Which exchanges an epoch decides: those created in it and those passed on by the previous epoch, until it closes.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
-use crate::compat::Claims;
 use crate::epoch::next_view::{ClusterSignedConfig, SignedNextConfig};
 
 /// The range of creation times that an epoch is responsible for, as far as it is known, and the state of its hand-over.
-/// The range is initially unbounded. `C` matters only [below level 4](crate::compat).
-#[derive(Debug)]
-pub struct Tenure<C> {
-    pub(crate) beginning: OnceLock<Beginning>,
+/// The range is initially unbounded.
+#[derive(Debug, Default)]
+pub struct Tenure {
+    boundary: OnceLock<Timestamp>,
     end_time: RwLock<Option<EpochEndTime>>,
     /// The earliest end that this server has signed, where a quorum may have agreed on that as well as on another.
     promised_end: OnceLock<Timestamp>,
-    stage: RwLock<HandoverStage<Arc<C>>>,
+    stage: RwLock<HandoverStage>,
     has_closings: AtomicBool,
     may_have_lost_state: AtomicBool,
     is_freeze_synced: AtomicBool,
     /// Held from reading the stored next view until the choice is stored.
     pub(super) next_view_lock: Mutex<()>,
-}
-
-impl<C> Default for Tenure<C> {
-    fn default() -> Self {
-        let (beginning, end_time, promised_end, stage, next_view_lock) = Default::default();
-        let (has_closings, may_have_lost_state, is_freeze_synced) = Default::default();
-        Self {
-            beginning,
-            end_time,
-            promised_end,
-            stage,
-            has_closings,
-            may_have_lost_state,
-            is_freeze_synced,
-            next_view_lock,
-        }
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct Beginning {
-    pub(crate) boundary: Timestamp,
-    /// The previous epoch's quorum size.
-    pub(crate) previous_quorum_size: usize,
 }
 
 /// Looks up an exchange that was created before this epoch, at the given time.
@@ -82,35 +57,25 @@ pub enum EpochResponsibleForMail {
 }
 
 /// How far this server has got in handing its undecided exchanges over to the next epoch.
-#[derive(Clone, Debug, Default)]
-pub enum HandoverStage<C> {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HandoverStage {
     #[default]
     Deciding,
     /// It submits no new commands.
     Stopped,
-    /// Below level 4: it has also stopped voting, until its claims are on disk.
-    Closing,
-    /// Below level 4: it votes for these exchanges, and never for another.
-    Closed(C),
-    /// Replaces `Closing` and `Closed` from level 4 on: it no longer votes or gives signature shares.
+    /// It no longer votes or gives signature shares, for good.
     Frozen,
 }
 
-impl<C> HandoverStage<C> {
-    pub const fn is_final(&self) -> bool {
-        matches!(self, Self::Closed(_) | Self::Frozen)
-    }
-}
-
-impl<C: Claims> Tenure<C> {
-    /// Sets the time after which the epoch begins, and the previous epoch's quorum size. Only the first call counts.
-    pub fn begin(&self, boundary: Timestamp, previous_quorum_size: usize) {
-        let _ = self.beginning.set(Beginning { boundary, previous_quorum_size });
+impl Tenure {
+    /// Sets the time after which the epoch begins. Only the first call counts.
+    pub fn begin(&self, boundary: Timestamp) {
+        let _ = self.boundary.set(boundary);
     }
 
     /// Mails that were created up to this time may have been decided by an earlier epoch. `None` in the first epoch.
     pub fn boundary(&self) -> Option<Timestamp> {
-        self.beginning.get().map(|beginning| beginning.boundary)
+        self.boundary.get().copied()
     }
 
     /// Sets the epoch's end. An end that a quorum has agreed on is final; one of only this server can be replaced.
@@ -149,13 +114,13 @@ impl<C: Claims> Tenure<C> {
 
     /// Whether the epoch has a known predecessor or successor.
     pub fn is_bounded(&self) -> bool {
-        self.beginning.get().is_some() || self.ends().is_some()
+        self.boundary().is_some() || self.ends().is_some()
     }
 
     /// The epoch whose time range contains this creation time. This epoch's range ends at the next one's start
     /// (`with`), or at an earlier start that this server has signed.
     pub fn owner(&self, created: Timestamp) -> EpochResponsibleForMail {
-        if self.beginning.get().is_some_and(|beginning| created <= beginning.boundary) {
+        if self.boundary().is_some_and(|boundary| created <= boundary) {
             EpochResponsibleForMail::Before
         } else if self.ends().is_some_and(|end_time| created > end_time.with)
             || self.promised_end.get().is_some_and(|end| created > *end)
@@ -181,11 +146,6 @@ impl<C: Claims> Tenure<C> {
                 EpochResponsibleForMail::Before
             }
             (_, HandoverStage::Frozen) => EpochResponsibleForMail::Next,
-            // Below level 4, a closed epoch keeps only the exchanges that this server has claimed. A read error must
-            // not allow a vote.
-            (_, HandoverStage::Closed(own_claims)) if !own_claims.has(exchange).unwrap_or(false) => {
-                EpochResponsibleForMail::Next
-            }
             _ => EpochResponsibleForMail::This,
         }
     }
@@ -205,18 +165,12 @@ impl<C: Claims> Tenure<C> {
         let is_decided_here = |(exchange, created)| {
             self.deciding_epoch(&exchange, created, inherited_status) == EpochResponsibleForMail::This
         };
-        !self.is_bounded()
-            || !matches!(self.stage(), HandoverStage::Closing)
-                && exchange_and_creation_time(nro).is_some_and(is_decided_here)
+        !self.is_bounded() || exchange_and_creation_time(nro).is_some_and(is_decided_here)
     }
 
-    /// Whether this server refuses to submit requests for the exchange of this NRO, because its epoch is over.
-    pub fn rejects(&self, nro: &[u8], inherited_status: impl StatusOf) -> bool {
-        match self.stage() {
-            HandoverStage::Deciding => false,
-            HandoverStage::Stopped | HandoverStage::Closing | HandoverStage::Frozen => true,
-            HandoverStage::Closed(_) => self.owner_of(nro, inherited_status) != EpochResponsibleForMail::This,
-        }
+    /// Whether this server refuses to submit requests, because its epoch is over.
+    pub fn has_stopped(&self) -> bool {
+        self.stage() != HandoverStage::Deciding
     }
 
     /// Sets the epoch's end to the next view's start: the one that this server has signed (`own_choice`), or the one
@@ -257,14 +211,14 @@ impl<C: Claims> Tenure<C> {
         terms.filter(|(_, created)| self.owner(*created) == EpochResponsibleForMail::Before)
     }
 
-    pub fn stage(&self) -> HandoverStage<Arc<C>> {
-        self.stage.read().clone()
+    pub fn stage(&self) -> HandoverStage {
+        *self.stage.read()
     }
 
-    /// Moves to `stage`, unless the current stage is final.
-    pub fn reach(&self, stage: HandoverStage<Arc<C>>) {
+    /// Moves to `stage`, unless this server has frozen.
+    pub fn reach(&self, stage: HandoverStage) {
         let mut current_stage = self.stage.write();
-        if !current_stage.is_final() {
+        if *current_stage != HandoverStage::Frozen {
             *current_stage = stage;
         }
     }

@@ -156,11 +156,9 @@ pub fn apply_in_parts<'e, E: MailOutcomeLookup>(
         time: header.time,
         ..state.clone()
     };
-    let level = next_state.level(view);
     let mut batch = Batch {
         view,
         ledger,
-        level,
         state: next_state,
         new_outcomes: HashMap::new(),
         records: Vec::new(),
@@ -171,7 +169,7 @@ pub fn apply_in_parts<'e, E: MailOutcomeLookup>(
     let mut outcomes = Vec::with_capacity(entry.commands.len());
     let check = |command: &'e Command| match command {
         Command::Party(client_command @ ClientCommand { verdict, nro, evidence }) => {
-            let checked = evidence::check_at(level, view, *verdict, nro, evidence.as_deref(), header.time);
+            let checked = evidence::check(view, *verdict, nro, evidence.as_deref(), header.time);
             Checked::Party(client_command, Box::new(checked))
         }
         Command::Round(opening) => Checked::Round(opening),
@@ -200,8 +198,6 @@ pub fn apply_in_parts<'e, E: MailOutcomeLookup>(
 struct Batch<'a, E> {
     view: &'a View,
     ledger: &'a E,
-    /// The level for all of the entry's commands, even if one of them raises it.
-    level: FeatureLevel,
     state: LedgerState,
     /// The outcomes that the entry has recorded so far.
     new_outcomes: HashMap<ExchangeId, RecordedMailOutcome>,
@@ -261,14 +257,10 @@ impl<E: MailOutcomeLookup> Batch<'_, E> {
         let Some(recorded_outcome) = self.ledger.standing(&exchange)? else {
             return Ok(CommandOutcome::NotOpened(voting_round::Error::NoFirst(exchange)));
         };
-        let level = self.level;
-        Ok(
-            match voting_round::open(level, self.view, &nro, recorded_outcome.round, opening, self.state.time)
-            {
-                Ok(leaf) => self.append_leaf(leaf, &opening.nro, opening.evidence(leaf.verdict)),
-                Err(error) => CommandOutcome::NotOpened(error),
-            },
-        )
+        Ok(match voting_round::open(self.view, &nro, recorded_outcome.round, opening, self.state.time) {
+            Ok(leaf) => self.append_leaf(leaf, &opening.nro, opening.evidence(leaf.verdict)),
+            Err(error) => CommandOutcome::NotOpened(error),
+        })
     }
 
     fn upgrade(&mut self, approved_upgrade: &[u8]) -> CommandOutcome {

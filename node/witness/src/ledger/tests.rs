@@ -90,24 +90,21 @@ fn forged_commands_change_nothing() {
 }
 
 #[test]
-fn an_upgrade_counts_from_the_next_entry_on() {
-    // Level 1 requires a key usage in X.509 certificates.
+fn an_upgrade_records_its_number_and_changes_no_rule() {
+    // The view has level 1, whose releases required a key usage in X.509 certificates.
     let world = TestSigners::with_recipient(|params| params.key_usages.clear());
-    let mut ledger = MemoryLedger::new();
+    let (mut ledger, second) = (MemoryLedger::new(), FeatureLevel::new(2).unwrap());
     let receipt: Command = world.command(1, Verdict::Released).into();
-    let outcomes = ledger.order(&world, after(10), &[world.upgrade(2, 2), receipt.clone()]);
-    assert!(matches!(outcomes[..], [NotUpgraded(_), Invalid(_)]), "{outcomes:?}");
-    assert_eq!((ledger.state.raised, ledger.state.level(&world.view)), (None, FeatureLevel::FIRST));
+    let outcomes = ledger.order(&world, after(10), &[world.upgrade(2, 2), receipt]);
+    assert!(matches!(outcomes[0], NotUpgraded(_)), "{outcomes:?}");
+    assert_eq!(verdict_of(&outcomes[1]), Some(Verdict::Released));
+    assert_eq!((ledger.state.raised, ledger.state.level(&world.view).get()), (None, 1));
 
-    let outcomes = ledger.order(&world, after(11), &[world.upgrade(2, 3), receipt.clone()]);
-    assert!(matches!(outcomes[..], [Upgraded(FeatureLevel::SECOND), Invalid(_)]), "{outcomes:?}");
-    let outcomes = ledger.order(&world, after(12), &[receipt, world.upgrade(1, 3)]);
-    assert_eq!(verdict_of(&outcomes[0]), Some(Verdict::Released));
-    assert!(matches!(outcomes[1], Upgraded(FeatureLevel::SECOND)), "the level never falls");
-    assert_eq!(
-        ledger.blocks.iter().map(|block| block.raised).collect::<Vec<_>>()[1..],
-        [Some(FeatureLevel::SECOND); 2]
-    );
+    for (seconds, number) in [(11, 2), (12, 1)] {
+        let outcomes = ledger.order(&world, after(seconds), &[world.upgrade(number, 3)]);
+        assert!(matches!(outcomes[..], [Upgraded(level)] if level == second), "{outcomes:?}");
+    }
+    assert_eq!(ledger.blocks.iter().map(|block| block.raised).collect::<Vec<_>>()[1..], [Some(second); 2]);
 }
 
 #[test]

@@ -37,7 +37,6 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, Entry, NewRoundJustification};
 use fairpost_proto::vote::{self, QuorumCertificate};
@@ -140,9 +139,8 @@ pub fn check(view: &View, opening: &NewRoundJustification) -> Result<(), Error> 
 }
 
 /// Derives the only leaf that may be voted for in the round after `last_round`, the exchange's latest round in the
-/// applied log. `now` is the time of the entry that opens the round, and `level` is that entry's feature level.
+/// applied log. `now` is the time of the entry that opens the round.
 pub fn open(
-    level: FeatureLevel,
     view: &View,
     nro: &Signed<Nro>,
     last_round: VotingRound,
@@ -163,7 +161,7 @@ pub fn open(
     };
     let check_evidence = |leaf: &Leaf| {
         let evidence = opening.evidence(leaf.verdict);
-        evidence::check_at(level, view, leaf.verdict, &opening.nro, evidence, leaf.time)
+        evidence::check(view, leaf.verdict, &opening.nro, evidence, leaf.time)
             .map_err(|source| Error::Evidence { verdict: leaf.verdict, time: leaf.time, source })
     };
     let time = match choose(&promises, expires, view.quorum().f()) {
@@ -217,9 +215,7 @@ pub struct PaxosPromise {
 impl PaxosPromise {
     pub fn of(view: &View, statement: &RoundChangeStatement) -> Self {
         let RoundChangeStatement { certificate, receipt, clock, .. } = statement;
-        let is_inherited = |certificate: &&QuorumCertificate| {
-            view.level() >= FeatureLevel::FOURTH && certificate.epoch() < Some(view.epoch())
-        };
+        let is_inherited = |certificate: &&QuorumCertificate| certificate.epoch() < Some(view.epoch());
         let inherited = certificate.as_ref().filter(is_inherited).map(|certificate| *certificate.leaf());
         let certified =
             certificate.as_ref().filter(|_| inherited.is_none()).map(|certificate| *certificate.leaf());
@@ -348,11 +344,7 @@ pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<NewRoundJustif
     });
     let mut matching_openings = openings.filter(|opening| {
         let Ok(nro) = self::nro(opening) else { return false };
-        // The cluster's level may have been raised since the entry, so try the newest and the first.
-        let yields_leaf = |level| {
-            self::open(level, view, &nro, last_round, opening, time).is_ok_and(|derived| derived == *leaf)
-        };
-        [FeatureLevel::NEWEST, FeatureLevel::FIRST].into_iter().any(yields_leaf)
+        self::open(view, &nro, last_round, opening, time).is_ok_and(|derived| derived == *leaf)
     });
     Some(with_leaf_evidence(matching_openings.next()?, leaf))
 }

@@ -1,7 +1,6 @@
 //! Tests of later voting rounds, with real signatures.
 
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use proptest::prelude::*;
@@ -17,14 +16,7 @@ fn second_round() -> VotingRound {
 }
 
 fn open_after(world: &TestSigners, last: u32, opening: &NewRoundJustification) -> Result<Leaf, Error> {
-    open(
-        FeatureLevel::NEWEST,
-        &world.view,
-        &nro(opening)?,
-        VotingRound::new(last).unwrap(),
-        opening,
-        Timestamp::EPOCH,
-    )
+    open(&world.view, &nro(opening)?, VotingRound::new(last).unwrap(), opening, Timestamp::EPOCH)
 }
 
 /// Opens round 2 of exchange 1. Each statement is a member's receipt time, if it has seen one, and its clock.

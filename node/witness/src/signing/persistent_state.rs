@@ -125,7 +125,7 @@ pub struct ReceiptArrivalRecord {
 pub struct PreviousEpochMailState {
     /// The exchange cannot be decided if it was created at or before this time.
     pub since: Timestamp,
-    /// Whether an earlier epoch has kept the exchange through its members' claims.
+    /// Whether an earlier epoch has [kept](crate::epoch::claims) the exchange.
     pub is_blocked: bool,
     /// The highest round in which this member voted on it in earlier epochs.
     pub voted: Option<VotingRound>,

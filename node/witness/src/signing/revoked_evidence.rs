@@ -5,7 +5,6 @@
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
 
@@ -73,17 +72,6 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         promises: &CollectedPaxosPromises,
         now: Timestamp,
     ) -> Result<Option<(NewRoundJustification, Leaf)>, F::Error> {
-        self.next_round_at(self.storage().level(&self.member.view), exchange, last_round, promises, now)
-    }
-
-    pub(crate) fn next_round_at(
-        &self,
-        level: FeatureLevel,
-        exchange: ExchangeId,
-        last_round: VotingRound,
-        promises: &CollectedPaxosPromises,
-        now: Timestamp,
-    ) -> Result<Option<(NewRoundJustification, Leaf)>, F::Error> {
         let view = &self.member.view;
         let evidence = self.without_revoked_evidence(promises.evidence.clone())?;
         let without_revoked =
@@ -91,6 +79,6 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         Ok(without_revoked
             .iter()
             .chain([promises])
-            .find_map(|candidate| assemble(level, view, exchange, last_round, candidate, now)))
+            .find_map(|candidate| assemble(view, exchange, last_round, candidate, now)))
     }
 }

@@ -8,7 +8,6 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
 use fairpost_proto::voting_round::RoundChangeStatement;
@@ -58,7 +57,6 @@ type Ranking<'a> = dyn Fn(&Signed<RoundChangeStatement>) -> (std::cmp::Reverse<u
 /// The choice of statements matters: a receipt that only a few saw, or a slow or fast clock, must not displace a
 /// statement that would decide.
 pub fn assemble(
-    level: FeatureLevel,
     view: &View,
     exchange: ExchangeId,
     last_round: VotingRound,
@@ -77,7 +75,7 @@ pub fn assemble(
         let has_valid_receipt = |seen_at| {
             promises.evidence.iter().filter(|command| command.verdict == Verdict::Released).any(|command| {
                 let (nro, evidence) = (&command.nro, command.evidence.as_deref());
-                evidence::check_at(level, view, command.verdict, nro, evidence, seen_at).is_ok()
+                evidence::check(view, command.verdict, nro, evidence, seen_at).is_ok()
             })
         };
         let certified_leaf = PaxosPromise::of(view, statement.payload()).certified;
@@ -121,10 +119,9 @@ pub fn assemble(
     // time.
     for entry_time in [Timestamp::EPOCH, now] {
         for quorum in &quorums {
-            for opening in candidate_openings(level, view, exchange, quorum, &promises.evidence) {
+            for opening in candidate_openings(view, exchange, quorum, &promises.evidence) {
                 let nro = voting_round::nro(&opening).ok();
-                let derive_leaf =
-                    |nro| voting_round::open(level, view, &nro, last_round, &opening, entry_time).ok();
+                let derive_leaf = |nro| voting_round::open(view, &nro, last_round, &opening, entry_time).ok();
                 if let Some(leaf) = nro.and_then(derive_leaf) {
                     return Some((opening, leaf));
                 }
@@ -137,7 +134,6 @@ pub fn assemble(
 /// One candidate opening of `quorum` for each NRO, with the evidence for it that is valid at the resulting leaf's time,
 /// since anybody may have sent invalid evidence. If a certificate decides, uses the evidence that it names.
 fn candidate_openings(
-    level: FeatureLevel,
     view: &View,
     exchange: ExchangeId,
     quorum: &[&Signed<RoundChangeStatement>],
@@ -167,7 +163,7 @@ fn candidate_openings(
                 let matches_leaf =
                     |leaf: Leaf| leaf.verdict != verdict || leaf.evidence == evidence.map(Digest::of);
                 certified_leaf.is_none_or(matches_leaf)
-                    && evidence::check_at(level, view, verdict, nro, evidence, time).is_ok()
+                    && evidence::check(view, verdict, nro, evidence, time).is_ok()
             };
             commands.find(is_usable).and_then(|command| command.evidence.clone())
         };
@@ -220,11 +216,9 @@ mod tests {
         seconds: u64,
     ) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
-        let (opening, leaf) =
-            assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now)?;
+        let (opening, leaf) = assemble(&world.view, exchange, VotingRound::FIRST, collected, now)?;
         let nro = voting_round::nro(&opening).unwrap();
-        let derived_leaf =
-            voting_round::open(FeatureLevel::NEWEST, &world.view, &nro, VotingRound::FIRST, &opening, now);
+        let derived_leaf = voting_round::open(&world.view, &nro, VotingRound::FIRST, &opening, now);
         assert_eq!(derived_leaf.unwrap(), leaf);
         Some(leaf)
     }
@@ -381,8 +375,8 @@ mod tests {
         let refusal = [world.command(1, Verdict::Refused)];
         let reasons = |commands: &[ClientCommand], clock| {
             let (view, receipt) = (&world.view, Some(after(12)));
-            let (level, expires) = (FeatureLevel::NEWEST, after(LIFETIME));
-            ReasonsToRetryVoting::of(level, view, expires, commands, (false, receipt), after(clock))
+            let expires = after(LIFETIME);
+            ReasonsToRetryVoting::of(view, expires, commands, (false, receipt), after(clock))
         };
         assert!(reasons(&refusal, 14).receipt, "while the refusal is valid");
         assert!(reasons(&[], 20).receipt, "without a refusal");
@@ -420,9 +414,9 @@ mod tests {
                 let commands: Vec<ClientCommand> = is_refused.then(|| refusal.clone()).into_iter().collect();
                 let may_state_at = |clock: u64| {
                     let receipt = seen.map(after);
-                    let (level, expires, now) = (FeatureLevel::NEWEST, after(LIFETIME), after(clock));
+                    let (expires, now) = (after(LIFETIME), after(clock));
                     let outlook =
-                        ReasonsToRetryVoting::of(level, &world.view, expires, &commands, (false, receipt), now);
+                        ReasonsToRetryVoting::of(&world.view, expires, &commands, (false, receipt), now);
                     let second = Span::from_seconds(1);
                     let contested =
                         VotingRoundStatus { last: Some(VotingRound::FIRST), waited: second, token: false, outlook };

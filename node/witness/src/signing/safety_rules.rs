@@ -3,7 +3,6 @@
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::quorum::Quorum;
@@ -380,7 +379,6 @@ pub struct ReasonsToRetryVoting {
 impl ReasonsToRetryVoting {
     /// Evaluates `evidence` at time `clock`, for an exchange that expires at `expires`.
     pub fn of(
-        level: FeatureLevel,
         view: &View,
         expires: Timestamp,
         evidence: &[ClientCommand],
@@ -394,7 +392,7 @@ impl ReasonsToRetryVoting {
         let has_withdrawal_or_refusal = withdrawals_and_refusals.peek().is_some();
         let is_any_valid = withdrawals_and_refusals.any(|command| {
             let (nro, evidence) = (&command.nro, command.evidence.as_deref());
-            evidence::check_at(level, view, command.verdict, nro, evidence, clock).is_ok()
+            evidence::check(view, command.verdict, nro, evidence, clock).is_ok()
         });
         // A withdrawal or refusal whose X.509 certificate has expired decides no round, and the mail cannot expire
         // until the grace period ends. So a member that has only a receipt, which others may lack, waits until then.

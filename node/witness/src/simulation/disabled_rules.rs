@@ -62,10 +62,10 @@ pub enum DisabledSafetyRule {
     StartAfterLoss,
     /// A mail from before some member's start is not taken over, although it is certified.
     CertifiedAfterLoss,
-    /// Below level 4, a member's request for a start counts like an operator's.
-    OperatorStart,
     /// One member less than a quorum leaves a mail to the next epoch.
     ClaimQuorum,
+    /// The migration does not freeze a member that has written its claims.
+    MigrationFreeze,
     /// One list less completes an import.
     ListQuorum,
     /// One confirmation less acknowledges a revocation.

@@ -17,7 +17,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::disabled_rules::DisabledSafetyRule;
 use super::disk::Disk;
-use super::epochs::storage::{ClaimedMails, EpochState};
+use super::epochs::storage::EpochState;
 use super::logs::{BRANCHES, Branch, ForkedLogs};
 use crate::direct::rules::{first_round, is_direct};
 use crate::epoch::closing;
@@ -136,6 +136,10 @@ impl MemberStorage {
         self.inherited(exchange).unwrap().or(since.map(PreviousEpochMailState::nothing))
     }
 
+    pub(super) fn level(&self, view: &View) -> FeatureLevel {
+        self.read_branch(|branch, _| branch.ledger.state.level(view))
+    }
+
     /// The revocations in the applied log.
     pub(super) fn logged_revocations(&self) -> RevocationList {
         self.read_branch(|branch, applied| {
@@ -211,13 +215,12 @@ pub(super) type ReadResult<T> = Result<T, SigningError>;
 
 impl Storage for MemberStorage {
     type Error = SigningError;
-    type Claims = ClaimedMails;
 
     fn is_disabled(&self, rule: DisabledSafetyRule) -> bool {
         self.disabled_rule() == Some(rule)
     }
 
-    fn tenure(&self) -> &Tenure<ClaimedMails> {
+    fn tenure(&self) -> &Tenure {
         &self.1.tenure
     }
 
@@ -227,7 +230,7 @@ impl Storage for MemberStorage {
 
     fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
         if !self.tenure().has_closings() {
-            return self.disk(|disk| self.tenure().status_by(&disk.epoch.claims_before, exchange, created));
+            return InheritedMailStatus::Unknown;
         }
         let mut imported_state = self.imported_state(exchange);
         if let Some(imported_state) =
@@ -276,10 +279,6 @@ impl Storage for MemberStorage {
 
     fn log(&self) -> ReadResult<Option<MerkleTreeHead>> {
         Ok(self.disk(|disk| disk.log).filter(|_| !self.is_disabled(DisabledSafetyRule::LongerLog)))
-    }
-
-    fn level(&self, view: &View) -> FeatureLevel {
-        self.read_branch(|branch, _| branch.ledger.state.level(view))
     }
 
     fn last_chosen(&self) -> ReadResult<u64> {

@@ -35,7 +35,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::vote::QuorumCertificate;
@@ -328,7 +327,7 @@ impl<'s> Run<'s> {
             Some(leader) => {
                 self.members[*leader].rebuilder.next_round(exchange, last, &collected, now).unwrap()
             }
-            None => round_opening::assemble(FeatureLevel::NEWEST, view, exchange, last, &collected, now),
+            None => round_opening::assemble(view, exchange, last, &collected, now),
         };
         // A Byzantine leader may keep the promises, and drop the command.
         let is_dropped = queried_members.first().is_some_and(|leader| self.is_byzantine(*leader))

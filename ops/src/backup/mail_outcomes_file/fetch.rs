@@ -84,11 +84,7 @@ async fn for_each_record(
         let response = response.map_err(|_| {
             unreachable_error(format!("no answer within {:?}", cluster.stream_idle_timeout()))
         })?;
-        let page = response.map_err(|status| match status.code() {
-            tonic::Code::Unimplemented => Error::Lacks { node: node(), reason: explain(&status) },
-            _ => unreachable_error(explain(&status)),
-        });
-        let page = page?.into_inner();
+        let page = response.map_err(|status| unreachable_error(explain(&status)))?.into_inner();
         for record in &page.records {
             bytes += record.len() as u64;
             if let Some(max_bytes) = max_bytes.filter(|max_bytes| bytes > *max_bytes) {

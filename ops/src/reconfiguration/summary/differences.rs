@@ -46,11 +46,6 @@ pub(super) fn differences(view: &View, change: &Change) -> Vec<ConfigDifference>
     differences
 }
 
-/// A line for each difference between two views.
-pub(crate) fn changes_between(view: &View, later: &View) -> Vec<String> {
-    compare(view, &later.constitution().draft(), later.quorum()).iter().map(ConfigDifference::line).collect()
-}
-
 fn compare(view: &View, next: &ProposedClusterConfig, quorum: Quorum) -> Vec<ConfigDifference> {
     let before = values(&view.constitution().draft(), view.quorum());
     let after = values(next, quorum);

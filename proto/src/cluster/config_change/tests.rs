@@ -160,11 +160,11 @@ fn a_change_is_good_for_one_view_only() {
     let cluster = Cluster::four();
     let change = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
     let agreed = approved(&cluster, &change, &[41, 42]);
-    change.check_now(&cluster.trust, FeatureLevel::FIRST, expiry()).unwrap();
+    change.check_now(&cluster.trust, expiry()).unwrap();
     let trust_after = cluster.trust_after(&change);
     // The approvals still verify, but the change can't start again.
     agreed.agreed(&trust_after).unwrap();
-    let error = change.check_now(&trust_after, FeatureLevel::FIRST, expiry()).unwrap_err();
+    let error = change.check_now(&trust_after, expiry()).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 2, found: 1 }), "{error}");
     let second = Change::new(&trust_after, draft(&[1, 2, 3, 4], 1), expiry()).unwrap();
     assert_eq!(second.epoch(), 2);
@@ -181,28 +181,23 @@ fn an_expired_change_is_refused() {
     let cluster = Cluster::four();
     let change = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
     assert_eq!(change.until(), expiry());
-    let check_at = |millis| {
-        change.check_now(&cluster.trust, FeatureLevel::FIRST, Timestamp::from_millis(millis).unwrap())
-    };
+    let check_at = |millis| change.check_now(&cluster.trust, Timestamp::from_millis(millis).unwrap());
     check_at(expiry().millis() + 999).unwrap();
     let error = check_at(expiry().millis() + 1000).unwrap_err();
     assert!(matches!(error, Error::Late { until, .. } if until == expiry()), "{error}");
 }
 
 #[test]
-fn a_cluster_never_goes_back_to_a_lower_level() {
+fn a_change_may_have_any_known_level() {
     let cluster = Cluster::four();
-    let check_levels = |feature_level, level| {
+    let check_level = |feature_level| {
         let parameters = Parameters { feature_level, ..Parameters::default() };
         let change = cluster.change(ProposedClusterConfig { parameters, ..draft(&[1, 2, 3, 4], 1) }).unwrap();
-        change.check_now(&cluster.trust, level, expiry())
+        change.check_now(&cluster.trust, expiry())
     };
-    check_levels(1, FeatureLevel::FIRST).unwrap();
-    check_levels(2, FeatureLevel::FIRST).unwrap();
-    let error = check_levels(1, FeatureLevel::NEWEST).unwrap_err();
-    assert!(matches!(error, Error::Level { found: 1, .. }), "{error}");
-    let error = check_levels(99, FeatureLevel::FIRST).unwrap_err();
-    assert!(matches!(error, Error::Unknown { found: 99 }), "{error}");
+    (1..=5).for_each(|level| check_level(level).unwrap());
+    let error = check_level(6).unwrap_err();
+    assert!(matches!(error, Error::Unknown { found: 6 }), "{error}");
 }
 
 #[test]

@@ -12,7 +12,6 @@ use super::der::{self, OBJECT_IDENTIFIER, sequence};
 use super::fields::{BASIC_CONSTRAINTS, CertificateFields, EXTENDED_KEY_USAGE, KEY_USAGE};
 use super::{Chain, Error, names};
 use crate::encoding::escaped_excerpt;
-use crate::encoding::feature_level::FeatureLevel;
 use crate::encoding::ids::Timestamp;
 
 /// id-kp-emailProtection (RFC 5280 §4.2.1.12), as the content of an OBJECT IDENTIFIER.
@@ -86,12 +85,8 @@ impl Certificate {
     }
 
     /// Checks that the certificate is issued for this address.
-    pub(super) fn check_address(&self, level: FeatureLevel, expected: &str) -> Result<(), Error> {
-        let is_expected = |address: &String| match level {
-            FeatureLevel::FIRST => address == expected,
-            _ => address.eq_ignore_ascii_case(expected),
-        };
-        if self.addresses.iter().any(is_expected) {
+    pub(super) fn check_address(&self, expected: &str) -> Result<(), Error> {
+        if self.addresses.iter().any(|address| address.eq_ignore_ascii_case(expected)) {
             return Ok(());
         }
         Err(Error::Address { expected: expected.to_owned(), found: escaped_excerpt::list(&self.addresses) })
@@ -110,7 +105,7 @@ impl Certificate {
     }
 
     /// Checks that the certificate may be used in this role.
-    pub(super) fn check_role(&self, level: FeatureLevel, index: usize, role: Role) -> Result<(), Error> {
+    pub(super) fn check_role(&self, index: usize, role: Role) -> Result<(), Error> {
         let is_ca = self.basic_constraints.as_ref().is_some_and(|constraints| constraints.ca);
         let (usage_allows_role, expected) = match role {
             Role::Signer if is_ca => {
@@ -125,18 +120,12 @@ impl Certificate {
             ),
             Role::Issuer => (self.key_usage.map(|usage| usage.key_cert_sign()), "keyCertSign"),
         };
-        // A key without KeyUsage is unrestricted (RFC 5280 §4.2.1.3), but level 1 requires the extension of a signer.
-        let may_omit_usage = role == Role::Issuer || level > FeatureLevel::FIRST;
-        if !usage_allows_role.unwrap_or(may_omit_usage) {
-            let found = match self.key_usage {
-                Some(usage) => format!("{:?}", usage.0.into_iter().collect::<Vec<_>>()),
-                None => "missing".to_owned(),
-            };
+        // A key without KeyUsage is unrestricted (RFC 5280 §4.2.1.3).
+        if let Some(usage) = self.key_usage.filter(|_| usage_allows_role == Some(false)) {
+            let found = format!("{:?}", usage.0.into_iter().collect::<Vec<_>>());
             return Err(Error::KeyUsage { place: index, expected, found });
         }
-        let is_for_mail = |purpose: &Vec<u8>| {
-            *purpose == EMAIL_PROTECTION || (level > FeatureLevel::FIRST && *purpose == ANY_PURPOSE)
-        };
+        let is_for_mail = |purpose: &Vec<u8>| *purpose == EMAIL_PROTECTION || *purpose == ANY_PURPOSE;
         match &self.extended_key_usages {
             Some(purposes) if !purposes.iter().any(is_for_mail) => {
                 let found: Vec<String> = purposes.iter().map(|purpose| oid_text(purpose)).collect();

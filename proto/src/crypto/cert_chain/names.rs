@@ -7,7 +7,7 @@ use x509_cert::name::Name;
 use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
-use super::feature_level_1_rules::{der_length_check, der_set_sorting};
+use super::{der_length_check, der_set_sorting};
 use crate::encoding::escaped_excerpt;
 
 /// Formats a name as text (RFC 4514), truncated if it is long.

@@ -1,5 +1,3 @@
-mod levels;
-
 use std::sync::LazyLock;
 
 use fairpost_hostile::growth::assert_within;
@@ -11,8 +9,8 @@ use crate::test_vectors::{Vector, byte_strings, load};
 
 static CHAINS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/chains.json"));
 static ANCHORS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/anchors.json"));
-static LEVEL_2_CHAINS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/chains_2.json"));
-static LEVEL_2_ANCHORS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/anchors_2.json"));
+static MORE_CHAINS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/chains_2.json"));
+static MORE_ANCHORS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/anchors_2.json"));
 
 const ALICE: &str = "alice@example.org";
 
@@ -25,10 +23,9 @@ fn anchors(vector: &Vector) -> Vec<Anchor> {
 }
 
 /// Verifies `certificates` with the anchors, address and time of `vector`.
-fn verify_as(level: FeatureLevel, certificates: Vec<Vec<u8>>, vector: &Vector) -> Result<Chain, Error> {
+fn verify_as(certificates: Vec<Vec<u8>>, vector: &Vector) -> Result<Chain, Error> {
     let chain = Chain::parse(certificates)?;
-    chain.check_encoding(level)?;
-    chain.verify_at(level, &anchors(vector), vector.text("address"), time(vector, "at"))?;
+    chain.verify(&anchors(vector), vector.text("address"), time(vector, "at"))?;
     Ok(chain)
 }
 
@@ -38,10 +35,9 @@ fn vector(name: &str) -> &'static Vector {
 
 #[test]
 fn chains_verify_as_in_the_vectors() {
-    let first = CHAINS.iter().map(|vector| (FeatureLevel::FIRST, vector));
-    for (level, vector) in first.chain(LEVEL_2_CHAINS.iter().map(|vector| (FeatureLevel::NEWEST, vector))) {
+    for vector in CHAINS.iter().chain(MORE_CHAINS.iter()) {
         let certificates = byte_strings(vector, "chain");
-        let Some(chain) = vector.check(verify_as(level, certificates.clone(), vector)) else { continue };
+        let Some(chain) = vector.check(verify_as(certificates.clone(), vector)) else { continue };
         assert_eq!(chain.certificates(), certificates, "{}", vector.name);
         assert_eq!(chain.leaf_key().key_id(), KeyId::new(vector.array("key_id")), "{}", vector.name);
         assert_eq!(chain.not_before(), time(vector, "not_before"), "{}", vector.name);
@@ -51,7 +47,7 @@ fn chains_verify_as_in_the_vectors() {
 
 #[test]
 fn anchors_parse_as_in_the_vectors() {
-    for vector in ANCHORS.iter().chain(LEVEL_2_ANCHORS.iter()) {
+    for vector in ANCHORS.iter().chain(MORE_ANCHORS.iter()) {
         let der = vector.bytes("certificate");
         let Some(anchor) = vector.check(Anchor::parse(der.clone())) else { continue };
         assert_eq!(anchor.der(), der, "{}", vector.name);
@@ -153,7 +149,7 @@ mod also_long {
         let in_reverse = name(&attributes);
         let parse = |subject: &[u8], other: &[u8]| {
             let certificate = certificate(subject, other);
-            move || feature_level_1_rules::parse(std::slice::from_ref(&certificate)).map(drop).unwrap()
+            move || drop(Certificate::parse(&certificate, 0).unwrap().subject_text())
         };
         assert_within(4, parse(&in_reverse, &empty_name), parse(&in_order, &empty_name));
         assert_within(4, parse(&empty_name, &in_reverse), parse(&empty_name, &in_order));
@@ -218,7 +214,7 @@ proptest! {
     fn mutated_certificates_never_panic(
         choice in any::<prop::sample::Index>(), target in any::<prop::sample::Index>(), changes in prop::collection::vec(change(), 1..6),
     ) {
-        let vectors: Vec<_> = CHAINS.iter().chain(LEVEL_2_CHAINS.iter()).collect();
+        let vectors: Vec<_> = CHAINS.iter().chain(MORE_CHAINS.iter()).collect();
         let vector = *choice.get(&vectors);
         let certificates = byte_strings(vector, "chain");
         prop_assume!(!certificates.is_empty());
@@ -226,8 +222,8 @@ proptest! {
         for change in &changes {
             change.apply(&mut changed[index]);
         }
-        let outcome = verify_as(FeatureLevel::NEWEST, changed.clone(), vector);
-        let was_valid = verify_as(FeatureLevel::NEWEST, certificates.clone(), vector).is_ok();
+        let outcome = verify_as(changed.clone(), vector);
+        let was_valid = verify_as(certificates.clone(), vector).is_ok();
         prop_assert!(outcome.is_err() || !was_valid || changed == certificates);
         // Formatting the errors must not panic either.
         let _ = outcome.map_err(|error| error.to_string());
@@ -265,16 +261,4 @@ fn chains_and_anchors_debug_as_their_key_and_subject() {
     assert_eq!(format!("{chain:?}"), format!("Chain {{ key: Key({key}), certificates: 2, .. }}"));
     let anchor = anchors(vector).remove(0);
     assert_eq!(format!("{anchor:?}"), format!("Anchor {{ subject: {:?}, .. }}", anchor.subject()));
-}
-
-#[test]
-fn level_1_names_both_cas_of_a_misordered_chain() {
-    let vector = vector("one-between");
-    let intermediate = Anchor::parse(byte_strings(vector, "chain").remove(1)).unwrap();
-    let certificates = [intermediate.der().to_vec(), intermediate.der().to_vec()];
-    let Err(Error::Order { place: 1, expected, found }) = feature_level_1_rules::parse(&certificates) else {
-        panic!("the second certificate is refused as out of order");
-    };
-    assert_eq!(expected, anchors(vector)[0].subject());
-    assert_eq!(found, intermediate.subject());
 }

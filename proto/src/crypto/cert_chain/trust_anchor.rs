@@ -1,12 +1,10 @@
 //! Trust anchors: the CAs that a cluster trusts.
 
 use core::fmt;
-use std::sync::OnceLock;
 
 use super::certificate::{Certificate, Role};
 use super::fields::CertificateFields;
-use super::{Ed25519PublicKey, Error, feature_level_1_rules, signature};
-use crate::encoding::feature_level::FeatureLevel;
+use super::{Ed25519PublicKey, Error, signature};
 use crate::encoding::ids::Timestamp;
 
 /// The certificate of a CA that is trusted because a view names it.
@@ -19,15 +17,13 @@ pub struct Anchor {
     der: Vec<u8>,
     subject: String,
     certificate: Certificate,
-    /// The certificate as the rules of level 1 parse it. Computed lazily.
-    level_1: OnceLock<Option<feature_level_1_rules::Anchor>>,
 }
 
 impl Anchor {
     /// Parses an anchor's certificate: DER, at most [`super::Chain::MAX_BYTES`] bytes. In errors, its index is 0.
     pub fn parse(der: Vec<u8>) -> Result<Self, Error> {
         let certificate = Certificate::parse(&der, 0)?;
-        certificate.check_role(FeatureLevel::NEWEST, 0, Role::Issuer)?;
+        certificate.check_role(0, Role::Issuer)?;
         let subject = certificate.subject_text();
         let malformed = |problem: super::der::Error| Error::Der { place: 0, problem: problem.to_string() };
         let fields = CertificateFields::read(&der).map_err(malformed)?;
@@ -37,7 +33,7 @@ impl Anchor {
             signature::check(&fields, &fields)
                 .map_err(|problem| Error::SelfSignature { anchor: subject.clone(), problem })?;
         }
-        Ok(Self { der, subject, certificate, level_1: OnceLock::new() })
+        Ok(Self { der, subject, certificate })
     }
 
     /// The certificate as received.
@@ -58,12 +54,6 @@ impl Anchor {
     /// The end of its validity period.
     pub const fn not_after(&self) -> Timestamp {
         self.certificate.not_after
-    }
-
-    /// The lowest level at which a cluster accepts this anchor. Servers that don't support that level reject a view
-    /// with it.
-    pub fn level(&self) -> FeatureLevel {
-        if self.level_1_anchor().is_some() { FeatureLevel::FIRST } else { FeatureLevel::SECOND }
     }
 
     /// Whether its key signed this DER certificate.
@@ -94,15 +84,6 @@ impl Anchor {
 
     pub(super) const fn certificate(&self) -> &Certificate {
         &self.certificate
-    }
-
-    /// The anchor as parsed by the rules of level 1; `None` if that level rejects it.
-    pub(super) fn level_1_anchor(&self) -> Option<&feature_level_1_rules::Anchor> {
-        let parse = || {
-            self.certificate.check_role(FeatureLevel::FIRST, 0, Role::Issuer).ok()?;
-            feature_level_1_rules::Anchor::parse(&self.der).ok()
-        };
-        self.level_1.get_or_init(parse).as_ref()
     }
 
     /// Checks that the anchor is valid at `at`, and allows this many intermediate CAs between itself and a signer.

@@ -39,7 +39,7 @@ use fairpost_proto::tls_key_binding::TlsKeyBinding;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
-use fairpost_proto::{armor, raft_log_reset, sealed_mail_header};
+use fairpost_proto::{armor, sealed_mail_header};
 
 use super::{sample_entry, sample_grant, sample_suspicion, sample_transfer, sample_trust_file};
 use crate::logbook::{check_log, file, sample_log};
@@ -216,13 +216,6 @@ fn signed_objects_survive_fuzzing() {
         cose_target::<VoteGrant>("grant", &sample_grant()),
         cose_target::<Suspicion>("suspicion", &sample_suspicion()),
         cose_target::<Transfer>("transfer", &sample_transfer()),
-        cose_target::<raft_log_reset::ResetVote>("era-call", vectors::reset_vote(1, 0).bytes())
-            .places(&["era", "landmark", "history"]),
-        cose_target::<raft_log_reset::LogResetAnnouncement>(
-            "era-start",
-            vectors::reset_announcement(1, &[0, 1, 2]).bytes(),
-        )
-        .places(&["era", "calls", "log reset"]),
         cose_target::<EpochStart>("epoch-start", vectors::epoch_start(0, now()).bytes())
             .places(&["the start", "epoch"]),
         cose_target::<Vote>("vote", world.vote(0, &world.leaf(Verdict::Released), |_| {}).0.bytes()),

@@ -17,7 +17,7 @@ const OPERATORS: [u8; 2] = [0x41, 0x42];
 
 /// Returns the test cluster's upgrade to level 2, approved by its operators.
 pub(super) fn upgrade(world: &VectorCluster) -> ApprovedUpgrade {
-    approved(Upgrade::new(&world.genesis, FeatureLevel::SECOND))
+    approved(Upgrade::new(&world.genesis, FeatureLevel::new(2).unwrap()))
 }
 
 fn approved(upgrade: Upgrade) -> ApprovedUpgrade {

@@ -11,6 +11,9 @@
 //! A new server inherits from the closings of a quorum, or from what other new servers say that they have inherited.
 //! The Byzantine servers have all identity keys from before the previous epoch.
 //!
+//! After a [migration](fairpost_witness::epoch::claims), each server of the second epoch may instead have converted a
+//! quorum's claims. A blocked exchange gets no verdict, so those runs check only that none gets two.
+//!
 //! Three state-space reductions lose no execution:
 //!
 //! - No step depends on a later epoch, so the epochs run sequentially.
@@ -118,6 +121,8 @@ enum Without {
     OldKeys,
     /// An old certificate that too few report is dropped, instead of waiting for more closings.
     AwaitingMoreClosings,
+    /// A server votes after it has written its claims.
+    MigrationFreeze,
 }
 
 const ONE_TOKEN: &str = "no exchange has two tokens";
@@ -125,10 +130,17 @@ const RECEIPT_COUNTS: &str = "a receipt that all honest servers saw in time coun
 const REACHES_VERDICT: &str = "the honest servers alone reach a verdict, which agrees with any token";
 const CATCHES_UP: &str = "two new servers that have inherited the same are enough for a third";
 
-struct Machine(Without);
+/// How the first epoch hands over.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FirstHandOver {
+    Closings,
+    Migrated,
+}
+
+struct Machine(Without, FirstHandOver);
 
 /// The arguments of [`Machine::inheritances`].
-type HandOver = (Without, u32, [Knowledge; HONEST], Vec<Certificate>);
+type HandOver = (Without, u32, [Knowledge; HONEST], Vec<Certificate>, Vec<Knowledge>);
 
 thread_local! {
     /// Many states end in the same hand-over.
@@ -238,6 +250,7 @@ impl Machine {
         epoch: u32,
         honest: [Knowledge; HONEST],
         presentable: &[Certificate],
+        conversions: &[Knowledge],
     ) -> Vec<Knowledge> {
         let mut outcomes = Vec::from_iter(self.inherit(epoch, &honest));
         for false_report in false_reports(presentable.iter().copied()) {
@@ -252,6 +265,7 @@ impl Machine {
             }));
         }
         outcomes.extend((self.0 == Without::Scanning).then(Knowledge::default));
+        outcomes.extend(conversions);
         // What was relayed may be relayed again.
         let mut previous_outcomes = Vec::new();
         loop {
@@ -274,6 +288,18 @@ impl Machine {
                 }
             }
         }
+    }
+
+    /// What a server may have converted. Any quorum's claims can block the exchange.
+    fn conversions(&self, state: &State) -> Vec<Knowledge> {
+        if self.1 == FirstHandOver::Closings || state.epoch > 0 {
+            return Vec::new();
+        }
+        let has_not_voted = |server: &&Server| server.first_vote.is_none() && state.later_round.is_none();
+        let is_left_out = state.servers.iter().filter(has_not_voted).count() + FAULTS >= QUORUM
+            || self.0 == Without::MigrationFreeze;
+        let blocked = Knowledge { is_blocked: true, ..Knowledge::default() };
+        [blocked].into_iter().chain(is_left_out.then(Knowledge::default)).collect()
     }
 
     fn closings(&self, state: &State) -> [Knowledge; HONEST] {
@@ -364,10 +390,16 @@ impl Machine {
             .flat_map(|epoch| VERDICTS.map(|verdict| Certificate { epoch, is_later_round: true, verdict }));
         let presentable = earlier_certificates.iter().copied().chain(forged).collect();
         let inheritances = INHERITANCES.with_borrow_mut(|cache| {
-            let entry = cache.entry((self.0, state.epoch, self.closings(state), presentable));
+            let entry = cache.entry((
+                self.0,
+                state.epoch,
+                self.closings(state),
+                presentable,
+                self.conversions(state),
+            ));
             entry
-                .or_insert_with_key(|(_, epoch, closings, presentable)| {
-                    self.inheritances(*epoch, *closings, presentable)
+                .or_insert_with_key(|(_, epoch, closings, presentable, conversions)| {
+                    self.inheritances(*epoch, *closings, presentable, conversions)
                 })
                 .clone()
         });
@@ -447,8 +479,12 @@ impl Model for Machine {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
+        let one_token = Property::always(ONE_TOKEN, |_, state: &State| state.tokens != [true; 2]);
+        if self.1 == FirstHandOver::Migrated {
+            return vec![one_token];
+        }
         vec![
-            Property::always(ONE_TOKEN, |_, state: &State| state.tokens != [true; 2]),
+            one_token,
             Property::always(RECEIPT_COUNTS, |_, state: &State| {
                 !(state.is_receipt_seen && state.tokens[index(Verdict::Expired)])
             }),
@@ -468,9 +504,16 @@ impl Model for Machine {
 
 #[test]
 fn closings_give_each_exchange_one_verdict() {
-    let checker = Machine(Without::Nothing).checker().spawn_dfs().join();
+    let checker = Machine(Without::Nothing, FirstHandOver::Closings).checker().spawn_dfs().join();
     checker.assert_properties();
     println!("{} states", checker.unique_state_count());
+}
+
+#[test]
+fn a_migration_gives_no_second_verdict_if_it_freezes() {
+    let check = |without| Machine(without, FirstHandOver::Migrated).checker().spawn_dfs().join();
+    check(Without::Nothing).assert_properties();
+    check(Without::MigrationFreeze).assert_any_discovery(ONE_TOKEN);
 }
 
 #[test]
@@ -496,7 +539,11 @@ fn each_rule_of_closings_is_needed() {
         (Without::AwaitingMoreClosings, ONE_TOKEN),
     ] {
         let stop_condition = HasDiscoveries::AnyOf([property].into());
-        let checker = Machine(without).checker().finish_when(stop_condition).spawn_dfs().join();
+        let checker = Machine(without, FirstHandOver::Closings)
+            .checker()
+            .finish_when(stop_condition)
+            .spawn_dfs()
+            .join();
         println!("{without:?}: {} states", checker.unique_state_count());
         assert!(checker.discovery(property).is_some(), "{without:?} does not violate {property:?}");
     }

@@ -51,7 +51,7 @@ impl Server {
 
     /// Whether it may vote for the exchange of the time step `created`.
     fn votes_for(&self, created: u8, keeps_earliest: bool) -> bool {
-        let tenure = Tenure::<std::convert::Infallible>::default();
+        let tenure = Tenure::default();
         if let Some((signed, agreed_view)) = self.signed.zip(self.agreed_view)
             && keeps_earliest
             && signed.view == agreed_view.view
@@ -105,7 +105,7 @@ enum Without {
     Quorum,
     /// A server signs no start that has passed, as after an absence.
     LateSigning,
-    /// The protocol from level 4 on: a server also signs its view with other starts, and honours the earliest.
+    /// The protocol: a server also signs its view with other starts, and honours the earliest.
     OneStart,
     /// Like `OneStart`, but the agreed start replaces the earliest.
     EarliestStart,

@@ -20,7 +20,6 @@ mod closing;
 mod direct_rounds;
 mod epochs;
 mod erasures;
-mod hand_over;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Event, Options};
 use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_api::v1::{ListRevocationsRequest, SetDrainedRequest, StepDownRequest};
+use fairpost_api::v1::{SetDrainedRequest, StepDownRequest};
 use fairpost_tests::{certified_identity, wait_for_epoch_start};
 use futures::future::join_all;
 
@@ -145,9 +145,14 @@ async fn mails_and_revocations_return_to_the_log() {
     let verdicts = [withdrawal.unwrap().verdict, watched.verdict, expiry.unwrap().verdict];
     assert_eq!(verdicts, [Verdict::Withdrawn, Verdict::Withdrawn, Verdict::Expired]);
     revoke_sender_in(&cluster, 0, &Parties::new(&cluster).unwrap()).await;
-    let mut admin = AdminClient::new(cluster.operator_channel(0).unwrap());
-    let listing = admin.list_revocations(ListRevocationsRequest {}).await.unwrap();
-    assert_eq!(listing.get_ref().revocations.len(), 1);
+    let listing = cluster.ctl("cert revocations -o json").await.unwrap().out;
+    assert_eq!(
+        serde_json::from_slice::<serde_json::Value>(&listing).unwrap()["revocations"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
 
     resume_log(&cluster).await;
     let has_entry = async || Some(cluster.status(0).await.ok()?.sequence).filter(|sequence| *sequence > 0);

@@ -9,7 +9,7 @@ use fairpost_proto::evidence::{MailReference, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
-use fairpost_tests::rogue::{CompletedAttack, LogAttack, LogAttacker, LogBranch, Rogue, restart_scenario};
+use fairpost_tests::rogue::{LogAttack, LogAttacker, LogBranch, Rogue, restart_scenario};
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole, party_command, wait_for_equal_raft_logs};
 use fairpost_tests::{
     Cluster, Parties, Settings, eventually, get_proof, prove, request, sign_request, wait_for_epoch_start,
@@ -21,7 +21,6 @@ use tokio::sync::watch;
 use super::HOUR;
 use super::revocations::{assert_rejected, revoke_sender_in};
 
-/// The starter of the first new era, so that it can announce a checkpoint of its own.
 pub(super) const ATTACKER: usize = 1;
 pub(super) const HONEST: [usize; 3] = [0, 2, 3];
 const LONG_BRANCH_LENGTH: usize = 40;
@@ -138,7 +137,7 @@ pub(super) struct Attacker {
     pub(super) planted_mails: [SealedMail; 2],
     new_commands: [Command; 2],
     old_commands: Vec<Command>,
-    completed: watch::Sender<Vec<CompletedAttack>>,
+    completed: watch::Sender<Vec<LogAttack>>,
 }
 
 impl Attacker {
@@ -157,21 +156,20 @@ impl Attacker {
         }
     }
 
-    /// Waits until the attack has succeeded `count` times, and returns the last one's era. Restarts the scenario if an
-    /// honest leader has come in between, so that the rogue has fallen back on another attack.
-    pub(super) async fn wait_for_attacks(&self, count: usize) -> u32 {
-        let last_attack = async || self.completed.borrow().get(count - 1).copied();
-        let CompletedAttack { attack, era } = eventually("the attack", last_attack).await.unwrap();
+    /// Waits until the attack has succeeded. Restarts the scenario if an honest leader has come in between, so that the
+    /// rogue has fallen back on another attack.
+    pub(super) async fn wait_for_attack(&self) {
+        let attack =
+            eventually("the attack", async || self.completed.borrow().first().copied()).await.unwrap();
         if attack != self.attack {
             restart_scenario("an honest leader has extended the log during the attack").await;
         }
-        era
     }
 }
 
-/// Starts a cluster at this level, and puts the attacker in its member's place. Nothing is attacked yet.
-pub(super) async fn start(level: u16, attack: LogAttack) -> (Cluster, EarlierWork, Attacker) {
-    let settings = Settings { skew_millis: 4000, level: Some(level), ..Settings::default() };
+/// Starts a cluster, and puts the attacker in its member's place. Nothing is attacked yet.
+pub(super) async fn start(attack: LogAttack) -> (Cluster, EarlierWork, Attacker) {
+    let settings = Settings { skew_millis: 4000, ..Settings::default() };
     let (cluster, role) = (Cluster::create(settings).unwrap(), RogueRole::Member(ATTACKER));
     let expired_mail_count = if attack == LogAttack::LongBranch { LONG_BRANCH_LENGTH } else { 1 };
     let prelude = async |cluster: &mut Cluster| {

@@ -339,8 +339,8 @@ async fn members_alone_choose_no_next_view() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: slow"]
-async fn closings_keep_the_verdicts_of_a_level_3_hand_over() {
-    let settings = Settings { skew_millis: 1000, level: Some(3), ..Settings::default() };
+async fn verdicts_outlast_changes_in_quick_succession() {
+    let settings = Settings { skew_millis: 1000, ..Settings::default() };
     let mut cluster = Cluster::start(settings).await.unwrap();
     let (people, first) = (Parties::new(&cluster).unwrap(), client(&cluster, 0));
     let dir = cluster.path().display().to_string();
@@ -353,10 +353,8 @@ async fn closings_keep_the_verdicts_of_a_level_3_hand_over() {
         (released.await.unwrap(), people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
     wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
     cluster.wait_for_hand_over(&[]).await.unwrap();
-    assert!(cluster.data_directory(0).join("epochs/1/data/claims-before-1").exists());
 
     // The last change is applied before the previous epoch has begun, and it adds a new member.
-    ctl(["upgrade", "finish", "--dir", &dir]).expect(0).await;
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
     wait_for_epoch_start(&cluster.reconfigure(&["member", "add", &card]).await.unwrap()).await;

@@ -8,7 +8,7 @@ use fairpost::client::{Client, Event, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::peer_client::PeerClient;
-use fairpost_api::v1::{ForwardRequest, GetClaimsRequest, ListExchangeIdsRequest};
+use fairpost_api::v1::{ForwardRequest, ListExchangeIdsRequest};
 use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
@@ -114,17 +114,7 @@ pub(super) async fn assert_no_second_verdict(new: &Cluster, released: &SealedMai
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: slow"]
 async fn no_mail_is_decided_on_both_sides() {
-    Box::pin(race_at_the_boundary(None)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "system: slow"]
-async fn a_level_3_hand_over_decides_no_mail_on_both_sides() {
-    Box::pin(race_at_the_boundary(Some(3))).await;
-}
-
-async fn race_at_the_boundary(level: Option<u16>) {
-    let mut old = Cluster::start(Settings { level, ..settings() }).await.unwrap();
+    let mut old = Cluster::start(settings()).await.unwrap();
     let (people, first_trust) = (Parties::new(&old).unwrap(), old.trust.clone());
     let released = eventually("a mail to be accepted before its deadline", async || {
         let sealed = people.seal(&old, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
@@ -190,9 +180,7 @@ async fn race_at_the_boundary(level: Option<u16>) {
         Verdict::Released
     );
     // Only the next epoch's members may list the mails; an operator may not.
-    let request = GetClaimsRequest { epoch: 0, offset: 0 };
     let mut operator = EpochsClient::new(old.operator_channel(0).unwrap());
-    assert_eq!(operator.get_claims(request).await.unwrap_err().code(), Code::PermissionDenied);
     let listed = operator.list_exchange_ids(ListExchangeIdsRequest::default()).await;
     assert_eq!(listed.unwrap_err().code(), Code::PermissionDenied);
 }

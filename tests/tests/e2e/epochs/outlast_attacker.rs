@@ -1,28 +1,23 @@
-//! Tests that at level 5 the cluster decides mails while one member keeps attacking the log.
+//! Tests that the cluster decides mails while one member keeps attacking the log.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
-use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_proto::raft_log_reset::{EraId, ResetVote};
 use fairpost_proto::request::Method;
-use fairpost_tests::rogue::{LogAttack, ResetVoting, Rogue};
+use fairpost_tests::rogue::LogAttack;
 use fairpost_tests::{Cluster, call, eventually, get_proof, request, sign_request, with_timeout};
 use futures::future::join_all;
 
 use super::HOUR;
 use super::attacked_cluster::{self, EarlierWork, HONEST};
 use super::replace_attacker::{assert_history_is_complete, ledger_roots, replace_attacker, save_and_audit};
-use crate::helpers::{OperatorShell, identity, run_scenario, seal_and_open};
-
-const LEVEL: u16 = 5;
+use crate::helpers::{OperatorShell, run_scenario, seal_and_open};
 
 /// Runs a `share` command with the passphrase on each honest server.
 async fn on_honest_shares(cluster: &Cluster, shell: &OperatorShell, command: &str) {
@@ -38,20 +33,6 @@ async fn on_honest_shares(cluster: &Cluster, shell: &OperatorShell, command: &st
 /// How often the honest servers have started.
 fn start_count(cluster: &Cluster) -> usize {
     HONEST.into_iter().map(|node| cluster.log(node).matches("supervisor: serving").count()).sum()
-}
-
-/// Announces an invented checkpoint with all honest members' votes, as if they had voted just before the upgrade.
-async fn announce_invented_checkpoint(cluster: &Cluster, rogue: &Rogue) {
-    let view = cluster.trust.view();
-    let vote = ResetVote { era: EraId::new(view, 1), clock: fairpost::now(), landmarks: Vec::new() };
-    let sign =
-        |node: usize| Signed::sign(vote.clone(), view.members()[node].key_id(), &identity(cluster, node));
-    let votes = BTreeMap::from(HONEST.map(|node| (node as u16, sign(node))));
-    let announce = async || {
-        let responses = rogue.announce_era(1, votes.clone(), ResetVoting::InventedCheckpoint).await;
-        (responses == HONEST.len()).then_some(())
-    };
-    eventually("the members' responses to the announcement", announce).await.unwrap();
 }
 
 /// Requests each kind of verdict at once, and repeats a call that times out. Returns the longest wait.
@@ -117,16 +98,13 @@ async fn wait_for_stall_alarm(cluster: &Cluster, work: &mut EarlierWork) {
 async fn decide_under_attack(attack: LogAttack) -> Duration {
     let longest_wait = Cell::default();
     run_scenario(async || {
-        let (mut cluster, mut work, attacker) = Box::pin(attacked_cluster::start(LEVEL, attack)).await;
+        let (mut cluster, mut work, attacker) = Box::pin(attacked_cluster::start(attack)).await;
         let shell = OperatorShell::new(&cluster);
         on_honest_shares(&cluster, &shell, "close --force").await;
         on_honest_shares(&cluster, &shell, "open").await;
         let starts = start_count(&cluster);
         let under_attack = async {
-            attacker.wait_for_attacks(1).await;
-            if attack == LogAttack::InventedCheckpoint {
-                announce_invented_checkpoint(&cluster, &attacker.rogue).await;
-            }
+            attacker.wait_for_attack().await;
             if attack == LogAttack::ThreeLedgers {
                 let (mail, started_at) = (&attacker.planted_mails[0], Instant::now());
                 open_despite_planted_leaf(&cluster, &work, mail).await;
@@ -136,7 +114,7 @@ async fn decide_under_attack(attack: LogAttack) -> Duration {
             with_timeout("a revocation under attack", work.add_revocation(&cluster)).await.unwrap();
             work.assert_revocations_hold(&cluster, &HONEST).await;
             work.assert_proofs_are_served(&cluster, &HONEST).await;
-            if attack == LogAttack::StaleResetVote {
+            if attack == LogAttack::ConflictingTerms {
                 wait_for_stall_alarm(&cluster, &mut work).await;
             }
         };
@@ -147,9 +125,6 @@ async fn decide_under_attack(attack: LogAttack) -> Duration {
             cluster.direct_verdict_count()
         );
         assert_eq!(start_count(&cluster), starts, "no server restarts");
-        for node in HONEST {
-            assert_eq!(cluster.status(node).await.unwrap().era, 0, "no server resets its log");
-        }
         drop(attacker);
         save_and_audit(&cluster, &shell, &work).await;
         assert!(attack != LogAttack::ThreeLedgers || ledger_roots(&cluster).await.len() == 3);
@@ -191,14 +166,8 @@ mod system {
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "system: slow"]
-    async fn mails_outlast_an_invented_checkpoint() {
-        decide_under_attack(LogAttack::InventedCheckpoint).await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "system: slow"]
-    async fn mails_outlast_a_log_that_nobody_resets() {
-        decide_under_attack(LogAttack::StaleResetVote).await;
+    async fn mails_outlast_conflicting_terms() {
+        decide_under_attack(LogAttack::ConflictingTerms).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use fairpost::client::{Client, Error, Reason, Rejection};
+use fairpost::client::Client;
 use fairpost_node::config::Config;
 use fairpost_node::keys::{BackupKey, Passphrase};
 use fairpost_ops::key_share::read_copy;
@@ -53,9 +53,7 @@ async fn refresh(cluster: &mut Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: slow"]
 async fn one_process_and_port_serve_every_epoch() {
-    // Level 3 is the first with one process for all epochs, and the last that hands over by claims.
-    let mut cluster =
-        Cluster::start(Settings { skew_millis: 1000, level: Some(3), ..Settings::default() }).await.unwrap();
+    let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (people, first_trust) = (Parties::new(&cluster).unwrap(), cluster.trust.clone());
     let (dir, first_file) = (path_string(&cluster.path()), cluster.path().join("first.trust"));
     fs::copy(cluster.path().join("cluster.trust"), &first_file).unwrap();
@@ -64,10 +62,10 @@ async fn one_process_and_port_serve_every_epoch() {
     // Each client is new, so it knows of no change.
     let client = || Client::new(first_trust.clone(), client_options(0)).unwrap();
     let seal = || people.seal_for(&first_trust, Protocol::Cmp2, HOUR).unwrap();
-    let (mut early, mut late, mut abandoned) = (seal(), seal(), seal());
+    let (mut early, mut late) = (seal(), seal());
     open(&client(), &people, &mut early).await.unwrap();
     let config = path_string(&cluster.nodes[0].config);
-    let retire = ["node", "retire", "--config", &config, "--epoch", "0"];
+    let retire = ["node", "retire", "--config", &config, "--epoch", "0", "--dry-run"];
     assert!(ctl(retire).expect(1).await.contains("that a reconfiguration has replaced"));
 
     refresh(&mut cluster).await;
@@ -91,7 +89,7 @@ async fn one_process_and_port_serve_every_epoch() {
     );
 
     // Commands with the original configuration and trust file keep working.
-    assert!(ctl(retire).expect(0).await.contains("no action is needed"));
+    assert!(ctl(retire).expect(0).await.contains("can be retired"));
     copies_the_newest_share(&cluster).await;
     assert!(ctl(["config", "validate", "--config", &config]).expect(0).await.starts_with(&config));
     let stored_copy = Config::load(&local_servers::newest(Path::new(&config)).unwrap()).unwrap();
@@ -109,22 +107,6 @@ async fn one_process_and_port_serve_every_epoch() {
         assert_eq!(open(&client(), &people, sealed).await.unwrap(), test_mail());
         assert_eq!(prove(&client(), &people, sealed).await.unwrap().epoch, epoch);
     }
-
-    // Without a quorum's claims, a retired epoch's pending mails are given up.
-    for server in 0..4 {
-        cluster.stop(server).await.unwrap();
-        let config = &cluster.nodes[server].config;
-        let data = Config::load(&local_servers::newest(config).unwrap()).unwrap().data;
-        (1..4).for_each(|member| drop(fs::remove_file(data.join(format!("claims-before-{member}")))));
-        ctl(["node", "retire", "--config", &path_string(config), "--epoch", "1", "--force"]).expect(0).await;
-    }
-    cluster.launch_each(0..4).unwrap();
-    let refused = open(&client(), &people, &mut abandoned).await.unwrap_err();
-    let is_over = |rejection: &Rejection| rejection.reason == Reason::Other("EPOCH_OVER".into());
-    assert!(
-        matches!(refused.downcast_ref(), Some(Error::Rejected(rejection)) if is_over(rejection)),
-        "{refused}"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,10 +8,9 @@ use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::epochs_server::{Epochs, EpochsServer};
 use fairpost_api::v1::{
     BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
-    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetClosingRequest, GetClosingResponse,
-    GetNextCardRequest, GetNextCardResponse, ListExchangeIdsRequest, ListExchangeIdsResponse,
-    OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
-    ReshareResponse,
+    EndEpochResponse, GetClosingRequest, GetClosingResponse, GetNextCardRequest, GetNextCardResponse,
+    ListExchangeIdsRequest, ListExchangeIdsResponse, OpenOldShareRequest, OpenOldShareResponse,
+    PrepareEpochRequest, PrepareEpochResponse, ReshareRequest, ReshareResponse,
 };
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
@@ -126,10 +125,6 @@ impl Epochs for Rogue {
     }
 
     async fn end_epoch(&self, _: Request<EndEpochRequest>) -> Answer<EndEpochResponse> {
-        unimplemented_error()
-    }
-
-    async fn get_claims(&self, _: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
         unimplemented_error()
     }
 

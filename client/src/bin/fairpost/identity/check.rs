@@ -58,14 +58,6 @@ pub(super) fn check_trusted(identity: &Identity, cluster: &Path, now: Timestamp)
     }
 }
 
-/// The note for a certificate that clusters at feature level 1 reject, but all later levels accept.
-pub(super) fn level_1_note(reason: &str) -> String {
-    format!(
-        "a cluster at feature level 1 refuses the certificate ({reason}): ask its operators whether the cluster has \
-         been upgraded to feature level 2"
-    )
-}
-
 #[derive(Debug, Serialize)]
 struct Report {
     version: u32,
@@ -82,8 +74,6 @@ struct Report {
     /// Null if the cluster was not asked, or did not answer.
     revoked: Option<bool>,
     revoked_since: Option<String>,
-    #[serde(skip)]
-    refused_at_level_1: Option<String>,
 }
 
 impl Report {
@@ -105,7 +95,6 @@ impl Report {
             advice,
             revoked: None,
             revoked_since: None,
-            refused_at_level_1: validity.refused_at_level_1,
         }
     }
 
@@ -151,7 +140,6 @@ impl Report {
         }
         rows.extend(self.problem.iter().map(|problem| ("Wrong", problem.clone())));
         rows.extend(self.advice.iter().map(|advice| ("What to do", format!("{advice}."))));
-        rows.extend(self.refused_at_level_1.iter().map(|reason| ("Level 1", level_1_note(reason))));
         table(&rows)
     }
 }

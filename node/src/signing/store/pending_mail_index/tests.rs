@@ -19,18 +19,13 @@ struct Server {
 }
 
 impl Server {
-    async fn at_level(level: u16) -> Self {
+    async fn new() -> Self {
         let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let ledger = world.ledger(&directory.path().join("data"));
         let store = open(directory.path(), &world, 0).await.store;
         let server = Self { world, store, ledger, _directory: directory };
-        server.raise_level(level).await;
+        server.append(server.world.upgrade(5, 4)).await;
         server
-    }
-
-    async fn raise_level(&self, level: u16) {
-        self.append(self.world.upgrade(level, 4)).await;
-        assert_eq!(Some(self.ledger.level(&self.world.view)), FeatureLevel::new(level));
     }
 
     async fn append(&self, command: Command) -> AppliedEntryRecord {
@@ -62,7 +57,7 @@ impl Server {
     }
 
     async fn prune(&self) {
-        self.store.prune_unlogged_mails(&self.ledger, &self.world.view).await.unwrap();
+        self.store.prune_unlogged_mails(&self.ledger).await.unwrap();
     }
 
     fn numbers(&self, ids: &[ExchangeId]) -> Vec<u8> {
@@ -80,7 +75,7 @@ impl Server {
 
 #[tokio::test]
 async fn every_kind_of_record_is_indexed() {
-    let server = Server::at_level(4).await;
+    let server = Server::new().await;
     let Server { world, store, .. } = &server;
     server.prune().await;
     server.log_and_vote(1).await;
@@ -110,7 +105,7 @@ async fn every_kind_of_record_is_indexed() {
 
 #[tokio::test]
 async fn an_indexed_store_is_not_scanned() {
-    let server = Server::at_level(4).await;
+    let server = Server::new().await;
     server.log_and_vote(1).await;
     server.prune().await;
     server.vote_without_index(2).await;
@@ -121,7 +116,7 @@ async fn an_indexed_store_is_not_scanned() {
 
 #[tokio::test]
 async fn pruned_mails_are_found_after_a_fork() {
-    let server = Server::at_level(4).await;
+    let server = Server::new().await;
     server.prune().await;
     server.log_and_vote(1).await;
     server.log_and_vote(2).await;
@@ -138,20 +133,8 @@ async fn pruned_mails_are_found_after_a_fork() {
 }
 
 #[tokio::test]
-async fn votes_of_a_downgraded_server_are_found() {
-    let server = Server::at_level(3).await;
-    server.log_and_vote(1).await;
-    server.prune().await;
-    server.vote_without_index(2).await;
-    assert_eq!((server.indexed(), server.unlogged().await), (vec![], vec![2]));
-    server.raise_level(4).await;
-    server.prune().await;
-    assert_eq!((server.indexed(), server.unlogged().await), (vec![2], vec![2]));
-}
-
-#[tokio::test]
 async fn a_truncation_during_pruning_is_noticed() {
-    let server = Server::at_level(4).await;
+    let server = Server::new().await;
     server.log(1).await;
     let edition = server.ledger.edition();
     assert_eq!(server.ledger.state_in_edition(edition).await.map(|state| state.sequence), Some(2));

@@ -12,7 +12,7 @@ fn unknown_exchange(number: usize) -> ExchangeId {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flooding_member_leaves_others_their_turn() {
     const EXCESS: usize = 10;
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     let Member { witness, direct_rounds, .. } = &cluster.members[0];
     let call = async |caller, number| {
         let (exchange, progress) = (unknown_exchange(number), MailProgress::default());
@@ -35,7 +35,7 @@ async fn a_flooding_member_leaves_others_their_turn() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_alone_makes_others_store_nothing() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     let (exchange, member) = (cluster.world.exchange(1), &cluster.members[0]);
     let stores_receipt = async |receipt| {
         let progress = MailProgress { evidence: vec![receipt], ..MailProgress::default() };
@@ -56,7 +56,7 @@ async fn a_member_alone_makes_others_store_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_calls_use_up_their_callers_budget() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     let direct_rounds = &cluster.members[0].direct_rounds;
     let mut calls = Vec::from_iter((0..4).map(|_| Box::pin(direct_rounds.answer(3, vec![0; 8 << 20]))));
     // A call keeps its part of the budget until it is polled to its end.
@@ -69,7 +69,7 @@ async fn large_calls_use_up_their_callers_budget() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flooding_source_leaves_others_their_drivers() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     cluster.set_fault(Fault::Isolated, &[1, 2, 3]);
     let direct_rounds = &cluster.members[0].direct_rounds;
     let request = |number, source, party| DriverRequest {

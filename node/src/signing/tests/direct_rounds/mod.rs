@@ -8,7 +8,6 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use fairpost_fixtures::people::signing_key;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_witness::direct::rules::{first_round, is_direct};
@@ -34,12 +33,6 @@ impl Member {
 }
 
 impl Cluster {
-    async fn at_level_5() -> Self {
-        let cluster = Self::start().await;
-        cluster.members.iter().for_each(|member| member.ledger.record_level(FeatureLevel::FIFTH).unwrap());
-        cluster
-    }
-
     /// Lets members 0 and 1 promise the first direct round, so that nobody waits ten seconds for the log.
     async fn skip_ready_delay(&self, number: u8, verdict: Verdict) {
         let receipt = (verdict == Verdict::Released).then(|| after(20));
@@ -109,7 +102,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_decide_a_mail_without_a_log() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     cluster.set_fault(Fault::Isolated, &[3]);
     for (number, verdict) in [(1, Verdict::Released), (2, Verdict::Withdrawn)] {
         let Member { store, witness, .. } = &cluster.members[2];
@@ -127,16 +120,8 @@ async fn three_members_decide_a_mail_without_a_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn below_level_5_a_member_takes_no_step() {
-    let (cluster, receipt) = (Cluster::start().await, TestSigners::new().command(1, Verdict::Released));
-    let progress = MailProgress { evidence: vec![receipt], ..MailProgress::default() };
-    let reply = cluster.members[0].advance(cluster.world.exchange(1), progress).await;
-    assert!(matches!(reply, Err(CallError::Disabled)));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_answer_from_the_log_stops_the_driver() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     for (number, result) in [(1, LogResult::Token), (2, LogResult::Rejected)] {
         let end = cluster.drive(cluster.request(number, Verdict::Released, ready(result).boxed())).await;
         assert!(matches!(end, RequestEnd::Stopped));
@@ -148,7 +133,7 @@ async fn an_answer_from_the_log_stops_the_driver() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_members_make_a_disputed_receipt_late() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     cluster.skip_ready_delay(1, Verdict::Released).await;
     let disputed = || ready(LogResult::Disputed).boxed();
     let end = cluster.drive(cluster.request(1, Verdict::Released, disputed())).await;
@@ -157,14 +142,13 @@ async fn only_the_members_make_a_disputed_receipt_late() {
     let late_cluster =
         Cluster::start_with(TestSigners::new(), |options| options.clock = || after(crate::testing::LIFETIME))
             .await;
-    late_cluster.members.iter().for_each(|member| member.ledger.record_level(FeatureLevel::FIFTH).unwrap());
     let end = late_cluster.drive(late_cluster.request(1, Verdict::Released, disputed())).await;
     assert!(matches!(end, RequestEnd::TooLate));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_request_still_gets_its_driver() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     cluster.skip_ready_delay(1, Verdict::Refused).await;
     let (direct_rounds, request) =
         (&cluster.members[0].direct_rounds, cluster.request(1, Verdict::Refused, pending().boxed()));
@@ -177,7 +161,7 @@ async fn an_abandoned_request_still_gets_its_driver() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_finishes_what_another_has_begun() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     let (exchange, member) = (cluster.world.exchange(1), &cluster.members[2]);
     cluster.skip_ready_delay(1, Verdict::Withdrawn).await;
     let mut progress = MailProgress::default();
@@ -195,7 +179,7 @@ async fn a_member_finishes_what_another_has_begun() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approved_revocation_reaches_every_member() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     let is_durable =
         |member: &Member, certificate| member.ledger.tenure().revocations().durable(certificate).is_some();
     let ((certificate, unapproved), (_, approved)) =
@@ -212,7 +196,7 @@ async fn an_approved_revocation_reaches_every_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_revoked_receipt_is_replaced() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     let (exchange, Member { witness, direct_rounds, .. }) = (cluster.world.exchange(1), &cluster.members[0]);
     let store_receipt = async |seconds| {
         let receipt = cluster.world.command(1, Verdict::Released);

@@ -10,7 +10,7 @@ use crate::recovery::evidence_retention::{BATCH_SIZE, RetentionTask};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_was_down_fetches_direct_proofs() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     cluster.set_fault(Fault::Isolated, &[3]);
     let exchange = cluster.decide_directly(1, Verdict::Released).await.leaf.exchange;
     until("the driver's end", || !cluster.members[0].direct_rounds.has_driver(&exchange)).await;
@@ -24,7 +24,7 @@ async fn a_member_that_was_down_fetches_direct_proofs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_endless_list_of_proofs_is_refused() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     cluster.decide_directly(1, Verdict::Withdrawn).await;
     cluster.set_fault(Fault::EndlessProofList, &[3]);
     let compare_with = async |member| {
@@ -37,7 +37,7 @@ async fn an_endless_list_of_proofs_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bundle_without_its_token_is_driven() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     let (exchange, member) = (cluster.commit(1, Verdict::Refused).await, &cluster.members[0]);
     cluster.wait_for_certificate(&[0, 1, 2, 3], &exchange).await;
     let outcome = member.ledger.standing(&exchange).unwrap().unwrap();
@@ -49,7 +49,7 @@ async fn a_bundle_without_its_token_is_driven() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bundle_adds_the_acknowledgements_to_its_certificate() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     cluster.set_fault(Fault::Isolated, &[3]);
     let proof = cluster.decide_directly(1, Verdict::Withdrawn).await;
     let (exchange, member) = (proof.leaf.exchange, &cluster.members[3]);
@@ -68,7 +68,7 @@ async fn a_bundle_adds_the_acknowledgements_to_its_certificate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_direct_verdict_is_erased_by_its_own_time() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     let leaf = cluster.decide_directly(1, Verdict::Withdrawn).await.leaf;
     // The log takes the request after all, in an entry with an earlier time that gets no votes.
     cluster.commit(1, Verdict::Withdrawn).await;
@@ -91,7 +91,7 @@ async fn a_direct_verdict_is_erased_by_its_own_time() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: slow"]
 async fn a_leaf_on_a_branch_is_repaired_directly() {
-    let cluster = Cluster::at_level_5().await;
+    let cluster = Cluster::start().await;
     cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released)), (&[3], (1, Verdict::Withdrawn))]).await;
     let Member { replication_task, replication, collector, witness, direct_rounds, .. } = &cluster.members[3];
     let task = replication_task.lock().take().unwrap().with_direct_rounds(direct_rounds.clone());

@@ -20,7 +20,7 @@ use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use super::call::Proposal;
-use super::rules::{self, EVIDENCE_LEVEL};
+use super::rules;
 use super::storage::DirectStorage;
 use crate::messages::advance::{AdvanceRequest, MailProgress, MemberStatus, ReceiptStatus};
 use crate::signing::engine::{ClockReading, MemberIdentity, SignedMessageRebuilder};
@@ -318,8 +318,7 @@ impl Driver {
         }
         let view = &stored_state.member.view;
         let propose = |promises: &CollectedPaxosPromises| -> Result<Option<Proposal>, F::Error> {
-            let opening =
-                stored_state.next_round_at(EVIDENCE_LEVEL, self.exchange, last_round, promises, clock)?;
+            let opening = stored_state.next_round(self.exchange, last_round, promises, clock)?;
             // An opening that needs an entry's time is invalid here. The next round will have later clocks.
             Ok(opening.and_then(|(opening, _)| Proposal::derive(view, &self.exchange, &opening).ok()))
         };

@@ -29,7 +29,6 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::vote::Vote;
 use tracing::error;
@@ -39,9 +38,6 @@ use crate::messages::signer::signed_by;
 
 /// How long more than `f` members must differ before the first truncation. Delayed messages have arrived by then.
 pub const PARTED_TIME: Duration = Duration::from_secs(1);
-/// Number of unsuccessful truncations after which this server leaves recovery to a log reset
-/// (`recovery::raft_log_reset`), if the cluster supports one.
-const MAX_UNSUCCESSFUL_TRUNCATIONS: u64 = 2;
 /// Maximum number of times that `PARTED_TIME` doubles.
 const MAX_BACKOFF_DOUBLINGS: u64 = 10;
 
@@ -173,13 +169,6 @@ impl<F: Storage> SigningEngine<F> {
         let (view, unsuccessful_count) =
             (&self.stored_state.member.view, self.stored_state.storage().unsuccessful_truncations()?);
         let quorum = view.quorum();
-        // Truncating has not helped, so leave the recovery to a new era where the cluster supports that.
-        if unsuccessful_count >= MAX_UNSUCCESSFUL_TRUNCATIONS
-            && quorum.f() > 0
-            && self.stored_state.storage().level(view) > FeatureLevel::FIRST
-        {
-            return Ok(plan);
-        }
         if self.fork_detector.must_truncate(
             differing_members.len(),
             quorum,

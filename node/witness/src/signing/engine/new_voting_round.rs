@@ -7,7 +7,6 @@ use std::time::Duration;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Span};
 use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
@@ -56,12 +55,11 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// Whether the exchange has left the log, or at level 5 a bundle settles it: a forked log may then never recover.
+    /// Whether the exchange has left the log, or a bundle settles it: a forked log may then never recover.
     fn needs_no_log(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
         let (stored_state, storage) = (&self.stored_state, self.stored_state.storage());
         Ok(stored_state.has_left_log(exchange)?
-            || storage.level(&stored_state.member.view) >= FeatureLevel::FIFTH
-                && storage.received_bundle(exchange)?.is_some()
+            || storage.received_bundle(exchange)?.is_some()
                 && stored_state.settled_record(exchange)?.is_some())
     }
 
@@ -487,14 +485,7 @@ impl<F: Storage> SigningEngine<F> {
             let expires = nro.payload().terms.expires;
             let certified_and_receipt = (certificate.is_some(), receipt);
             let view = &self.stored_state.member.view;
-            ReasonsToRetryVoting::of(
-                self.stored_state.storage().level(view),
-                view,
-                expires,
-                &evidence,
-                certified_and_receipt,
-                clock,
-            )
+            ReasonsToRetryVoting::of(view, expires, &evidence, certified_and_receipt, clock)
         });
         let last_round = rounds.last().map(|record| record.leaf.round);
         let round_status = VotingRoundStatus {
@@ -514,8 +505,7 @@ impl<F: Storage> SigningEngine<F> {
     ) -> Result<UndecidedMailState, F::Error> {
         let certificate = self.stored_state.highest_certificate(id, rounds, self.may_sign())?;
         let evidence = self.stored_state.evidence(id)?;
-        let level = self.stored_state.storage().level(&self.stored_state.member.view);
-        let receipt = self.first_receipt(level, id, rounds)?.map(|(seen_at, _)| seen_at);
+        let receipt = self.first_receipt(id, rounds)?.map(|(seen_at, _)| seen_at);
         Ok(UndecidedMailState { certificate, receipt, evidence })
     }
 }

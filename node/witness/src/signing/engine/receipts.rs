@@ -3,7 +3,6 @@
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 
@@ -17,7 +16,6 @@ impl<F: Storage> SigningEngine<F> {
     /// a round requires submitting it. Each receipt has its own time, or a late one could take that of a revoked one.
     pub(crate) fn first_receipt(
         &self,
-        level: FeatureLevel,
         id: &ExchangeId,
         rounds: &[DecidedMailRecord],
     ) -> Result<Option<(Timestamp, ClientCommand)>, F::Error> {
@@ -34,7 +32,7 @@ impl<F: Storage> SigningEngine<F> {
                 safety_rules::receipt_seen(seen_at, nro.payload().terms.created, view.parameters().skew);
             let nrr = command.evidence.as_deref();
             if !self.stored_state.relies_on_revoked(&command)?
-                && evidence::check_at(level, view, command.verdict, &command.nro, nrr, seen_at).is_ok()
+                && evidence::check(view, command.verdict, &command.nro, nrr, seen_at).is_ok()
             {
                 return Ok(Some((seen_at, command)));
             }

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
 use fairpost_proto::threshold_signing::Token;
@@ -32,7 +30,6 @@ pub struct SigningDisabledError(pub String);
 /// The engine's read-only access to the witness store, the ledger and the Raft log.
 pub trait Storage {
     type Error: From<RefusalToSign> + From<SigningDisabledError> + Debug;
-    type Claims: crate::compat::Claims;
 
     /// For the simulation, which cannot disable every rule through the engine's inputs.
     #[cfg(test)]
@@ -40,9 +37,9 @@ pub trait Storage {
 
     // The epoch: which mails it decides, and whose certificates it refuses.
 
-    fn tenure(&self) -> &Tenure<Self::Claims>;
+    fn tenure(&self) -> &Tenure;
     fn revocations(&self) -> &RevocationsInForce;
-    /// What [`closing::status`](crate::epoch::closing::status), or [`crate::compat`], says of an older exchange.
+    /// What [`closing::status`](crate::epoch::closing::status) says of an older exchange.
     fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
 
     // The witness database: this member's own choices. Each is synced before it is signed, and must survive crashes,
@@ -130,8 +127,6 @@ pub trait Storage {
     fn taken(&self) -> u64;
     /// The votes on this entry that arrived with a snapshot, if the snapshot ended at this entry.
     fn checkpoint_votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
-    /// The feature level that applies to the ledger's next entry.
-    fn level(&self, view: &View) -> FeatureLevel;
     /// The record of an applied entry.
     fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Self::Error>;
     /// The recorded outcome of an exchange's last round. It may lack a quorum certificate.

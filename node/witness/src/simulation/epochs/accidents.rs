@@ -19,8 +19,8 @@ impl Cluster<'_> {
     pub(super) fn play_accidents(&mut self) {
         let fork = self.random.gen_bool(0.3);
         self.start_epoch(fork, Vec::new());
-        if !self.has_closings() {
-            return self.play_claims();
+        if self.has_claims() {
+            return self.play_migration();
         }
         for _ in 0..2 {
             self.play_phase(10);

@@ -158,12 +158,12 @@ impl<'f> Cluster<'f> {
     }
 
     fn play_direct_periods(&mut self) {
-        self.has_direct_rounds = self.has_closings();
+        self.has_direct_rounds = true;
         self.play_periods();
     }
 
     fn play_direct_accidents(&mut self) {
-        self.has_direct_rounds = self.has_closings();
+        self.has_direct_rounds = true;
         self.play_accidents();
     }
 }

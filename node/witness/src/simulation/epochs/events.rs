@@ -210,7 +210,13 @@ impl Cluster<'_> {
             (certificate.filter(is_parsable), vec![self.sign_command(epoch, mail, verdict)]);
     }
 
-    fn force_vote(&mut self, (epoch, member): Seat, mail: &Mail, verdict: Verdict, sources: &[usize]) {
+    pub(super) fn force_vote(
+        &mut self,
+        (epoch, member): Seat,
+        mail: &Mail,
+        verdict: Verdict,
+        sources: &[usize],
+    ) {
         let (command, pair) = (self.sign_command(epoch, mail, verdict), [member, (member + 1) % BYZANTINE]);
         for member in pair {
             self.import((epoch, member), mail, sources, false);

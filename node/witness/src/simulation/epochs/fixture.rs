@@ -41,7 +41,7 @@ pub(super) const SEEDS_PER_FIXTURE: u64 = 500;
 pub(super) const CREATION_TIMES: [u64; 6] = [0, 0, 0, 0, 50, 100];
 /// Each period has two, and a third if the operators must repair a recovery.
 const RECONFIGURATIONS: u8 = 6;
-/// The number of the plan that stays below level 4.
+/// The number of the plan whose first change is of level 3, and is migrated.
 const CLAIMS_PLAN: u64 = 8;
 pub(super) const OPERATOR: u8 = 80;
 
@@ -95,7 +95,7 @@ fn genesis() -> TestSigners {
     let mut config = world.view.constitution().clone();
     (config.operators, config.agreeing) = (vec![signing_key(OPERATOR).verifying_key()], 1);
     config.parameters = Parameters {
-        feature_level: FeatureLevel::SECOND.get(),
+        feature_level: 2,
         longest_lifetime: Span::from_seconds(LIFETIME),
         retention: RETENTION,
         ..config.parameters
@@ -173,18 +173,19 @@ impl Fixture {
         mail.tokens[&verdict].get_or_init(|| self.world.token(&mail.id, verdict)).to_bytes()
     }
 
+    pub(super) const fn has_claims(seed: u64) -> bool {
+        seed % (CLAIMS_PLAN + 1) == CLAIMS_PLAN
+    }
+
     pub(super) fn plan(&self, seed: u64) -> &[PlannedEpoch] {
         let number = seed % self.plans.len() as u64;
         self.plans[number as usize].get_or_init(|| {
             let mut random = ChaCha8Rng::seed_from_u64(number);
             let mut plan = vec![self.epoch(genesis(), self.world.trust(), Vec::new())];
-            let (level, steps) = if number == CLAIMS_PLAN {
-                (FeatureLevel::THIRD, 1)
-            } else {
-                (FeatureLevel::NEWEST, RECONFIGURATIONS)
-            };
-            let parameters = Parameters { feature_level: level.get(), ..*self.world.view.parameters() };
-            for step in 0..steps {
+            for step in 0..RECONFIGURATIONS {
+                let feature_level =
+                    if Self::has_claims(seed) && step == 0 { 3 } else { FeatureLevel::NEWEST.get() };
+                let parameters = Parameters { feature_level, ..*self.world.view.parameters() };
                 let newcomer = signing_key(20 + step);
                 plan.push(self.successor(plan.last().unwrap(), parameters, newcomer, &mut random));
             }

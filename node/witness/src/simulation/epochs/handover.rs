@@ -154,9 +154,6 @@ impl Cluster<'_> {
         assert_eq!(next.trust.view().digest(), planned.digest(), "an abandoned view ends an epoch");
         member.storage.tenure().end_with(member.storage.successor().unwrap().as_ref(), Some(&next));
         let is_over = member.now(self.clock).clock > next.from;
-        if is_over && !next.has_closings() {
-            return self.store_claims(seat);
-        }
         if is_over && member.engine.freeze() {
             if crashes {
                 // The next epoch may ask for a closing before the crash, while the freeze is unsynced.
@@ -274,7 +271,6 @@ impl Cluster<'_> {
     ) -> bool {
         let (storage, (epoch, member)) = (self.member(seat).storage.clone(), seat);
         if !storage.tenure().has_closings() {
-            self.fetch_claims(seat, queried_members);
             return true;
         }
         let previous = if self.is_disabled(DisabledSafetyRule::FinalRecord) { 0 } else { epoch as u32 - 1 };

@@ -2,7 +2,7 @@
 //!
 //! A seed has two periods. In each, the cluster is reconfigured twice amid [`events`], and then led honestly.
 //! [`checks`] asserts that no mail gets two verdicts, that every token leaves a proof, that a revoked key decides
-//! nothing, and that every mail ends. Some seeds have a [`disaster`], and some stay at the lower [`levels`]. Runs with
+//! nothing, and that every mail ends. Some seeds have a [`disaster`], and some a [`migration`]. Runs with
 //! [`accidents`] also cancel changes, and let all clocks jump. Both kinds also run with [`direct`] rounds.
 
 mod accidents;
@@ -17,6 +17,7 @@ mod handover;
 mod history;
 mod imports;
 mod levels;
+mod migration;
 mod mutation_tests;
 pub(super) mod storage;
 
@@ -129,8 +130,8 @@ impl<'f> Cluster<'f> {
     fn play_periods(&mut self) {
         let fork = self.random.gen_bool(0.3);
         self.start_epoch(fork, Vec::new());
-        if !self.has_closings() {
-            return self.play_claims();
+        if self.has_claims() {
+            return self.play_migration();
         }
         for (period, period_start) in (1..).zip(PERIOD_STARTS) {
             self.clock = period_start * 1000;
@@ -170,8 +171,8 @@ impl<'f> Cluster<'f> {
         self.disabled_rule == Some(rule)
     }
 
-    fn has_closings(&self) -> bool {
-        self.plan[1].trust.view().level() >= FeatureLevel::FOURTH
+    fn has_claims(&self) -> bool {
+        self.plan[1].trust.view().level() < FeatureLevel::OLDEST
     }
 
     /// Plays this many events, with newly drawn weights.

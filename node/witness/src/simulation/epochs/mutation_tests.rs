@@ -24,7 +24,10 @@ fn assert_detected_from(first_seed: u64, rule: DisabledSafetyRule, violation: &s
             | DisabledSafetyRule::CertifiedAfterLoss
             | DisabledSafetyRule::Predecessor
     );
-    let seeds = (first_seed..).filter(|seed| !needs_disaster || seed.is_multiple_of(DISASTER_SEED_INTERVAL));
+    let needs_claims = matches!(rule, DisabledSafetyRule::MigrationFreeze | DisabledSafetyRule::ClaimQuorum);
+    let seeds = (first_seed..)
+        .filter(|seed| !needs_disaster || seed.is_multiple_of(DISASTER_SEED_INTERVAL))
+        .filter(|seed| !needs_claims || Fixture::has_claims(*seed));
     let seed = seeds.take(3_000).find(fails).expect("no seed shows the violation");
     assert_eq!(play(&fixture, None, seed).err(), None);
     println!("{rule:?} is found by seed {seed}");
@@ -113,13 +116,13 @@ fn a_proof_lost_between_starts_is_found() {
 }
 
 #[test]
-fn a_start_chosen_by_a_member_is_found() {
-    assert_detected_from(17, DisabledSafetyRule::OperatorStart, "blocks a change");
+fn a_migration_without_the_freeze_is_found() {
+    assert_detected(DisabledSafetyRule::MigrationFreeze, "two verdicts");
 }
 
 #[test]
 fn too_few_claims_are_found() {
-    assert_detected_from(62, DisabledSafetyRule::ClaimQuorum, "two verdicts");
+    assert_detected(DisabledSafetyRule::ClaimQuorum, "two verdicts");
 }
 
 #[test]

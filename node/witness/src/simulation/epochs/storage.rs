@@ -1,18 +1,15 @@
 //! What a simulated member stores about reconfigurations, and its history of past epochs.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
-use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::log_entry::ClientCommand;
 
 use super::fixture::RETENTION;
-use crate::compat::Claims;
 use crate::epoch::next_view::{ClusterSignedConfig, NextViewStore, SignedNextConfig};
 use crate::epoch::revocations::{RevocationList, RevocationsInForce};
 use crate::epoch::tenure::{HandoverStage, Tenure};
@@ -38,30 +35,12 @@ pub(crate) struct EpochFiles {
     /// Set once all exchanges are imported.
     pub(crate) completion: Option<Timestamp>,
     pub(crate) history: History,
-    /// Below level 4: this member's claims, and those of the previous epoch's members.
-    pub(crate) claims: Option<Arc<ClaimedMails>>,
-    pub(crate) claims_before: BTreeMap<u16, Arc<ClaimedMails>>,
-}
-
-pub(crate) struct ClaimedMails {
-    pub(crate) since: Timestamp,
-    pub(crate) mails: BTreeSet<ExchangeId>,
-}
-
-impl Claims for ClaimedMails {
-    fn since(&self) -> Timestamp {
-        self.since
-    }
-
-    fn has(&self, exchange: &ExchangeId) -> io::Result<bool> {
-        Ok(self.mails.contains(exchange))
-    }
 }
 
 /// The state that a crash loses.
 #[derive(Default)]
 pub(crate) struct EpochState {
-    pub(crate) tenure: Tenure<ClaimedMails>,
+    pub(crate) tenure: Tenure,
     pub(crate) revocations: RevocationsInForce,
     /// Imported exchanges for which there was nothing to store.
     pub(crate) blank: RefCell<HashMap<ExchangeId, Timestamp>>,
@@ -75,12 +54,8 @@ impl EpochState {
             state.tenure.reach(HandoverStage::Frozen);
             state.tenure.freeze_synced();
         }
-        if let Some(claims) = &files.claims {
-            state.tenure.reach(HandoverStage::Closed(Arc::clone(claims)));
-        }
         if let Some(signed_config) = &files.signed_config {
-            let missing = usize::from(disabled_rule == Some(DisabledSafetyRule::ClaimQuorum));
-            state.tenure.begin(signed_config.from, signed_config.trust.view().quorum().q() - missing);
+            state.tenure.begin(signed_config.from);
             if signed_config.has_closings() {
                 state.tenure.expect_closings();
             }

@@ -11,8 +11,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::proof::Proof;
-use fairpost_proto::verify::verify;
 use fairpost_tests::damage::surviving_proofs;
 use fairpost_tests::history::Answer;
 use fairpost_tests::{CommandOutput, DEADLINE, ctl, eventually, wait_for_epoch_start, wait_for_proofs};
@@ -34,8 +32,6 @@ const SECTOR: usize = 512;
 struct Disaster {
     /// The backup has a further epoch.
     has_change: bool,
-    /// The key shares were copied before that change.
-    is_stale: bool,
     /// The backup was replaced, and has one file for each epoch.
     is_renewed: bool,
     /// The nightly backup runs once more after the damage.
@@ -46,8 +42,7 @@ fn draw(seed: u64) -> (Vec<Disaster>, ChaCha8Rng) {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let disasters = (0..random.gen_range(1..=2)).map(|_| {
         let has_change = random.r#gen();
-        let is_stale = has_change && random.gen_ratio(2, 3);
-        Disaster { has_change, is_stale, is_renewed: random.r#gen(), is_saved_again: random.gen_ratio(1, 4) }
+        Disaster { has_change, is_renewed: random.r#gen(), is_saved_again: random.gen_ratio(1, 4) }
     });
     (disasters.collect(), random)
 }
@@ -176,9 +171,6 @@ impl AccidentRun {
     ) -> anyhow::Result<()> {
         Box::pin(self.save_nightly(3, expected)).await?;
         let mut epochs = vec![expected.current_epoch.clone()];
-        if disaster.is_stale {
-            self.cluster.back_up_shares(share_copies).await?;
-        }
         if disaster.has_change {
             wait_for_epoch_start(&self.cluster.reconfigure(&["key", "refresh"]).await?).await;
             for node in 0..4 {
@@ -188,9 +180,7 @@ impl AccidentRun {
             Box::pin(self.save_nightly(2, expected)).await?;
             epochs.push(expected.current_epoch.clone());
         }
-        if !disaster.is_stale {
-            self.cluster.back_up_shares(share_copies).await?;
-        }
+        self.cluster.back_up_shares(share_copies).await?;
         if disaster.is_renewed {
             self.backup.push_str("-next");
             ensure!(self.save_backup().await?, "the renewal fails");
@@ -204,12 +194,9 @@ impl AccidentRun {
             remains = Remains { proved: expected.proofs.clone(), has_manifest: true, ..Remains::default() };
         }
 
-        let later_mails =
-            Mails::from_iter(expected.current_epoch.iter().copied().filter(|_| disaster.is_stale));
-        let abandoned = &later_mails & &remains.proved;
-        expected.may_be_incomplete |= !disaster.is_saved_again || disaster.is_stale;
+        expected.may_be_incomplete |= !disaster.is_saved_again;
         let is_complete = !expected.may_be_incomplete;
-        Box::pin(self.recover_from_backup(share_copies, &abandoned, disaster.is_stale, is_complete)).await?;
+        Box::pin(self.recover_from_backup(share_copies, is_complete)).await?;
 
         // Without its manifest, a backup whose newest files are gone looks like an older one.
         let is_before_a_proof = |mail: &ExchangeId| {
@@ -219,13 +206,10 @@ impl AccidentRun {
         let is_known_gap = |mail: &ExchangeId| {
             remains.has_manifest || remains.in_damaged_files.contains(mail) || is_before_a_proof(mail)
         };
-        let proofs = &remains.proved - &later_mails;
+        let proofs = remains.proved.clone();
         expected.gaps.retain(|_| remains.has_manifest || remains.has_summaries);
         expected.gaps.extend(expected.proofs.difference(&proofs).copied().filter(is_known_gap));
         (expected.proofs, expected.current_epoch) = (proofs, Vec::new());
-        if disaster.is_stale {
-            self.backup.push_str("-recovered");
-        }
         Box::pin(self.expect_answers(expected)).await
     }
 
@@ -253,38 +237,14 @@ impl AccidentRun {
         Ok(output)
     }
 
-    /// `abandoned` has the readable proofs of the epochs after that of the key shares.
-    async fn recover_from_backup(
-        &mut self,
-        share_copies: &Path,
-        abandoned: &Mails,
-        is_stale: bool,
-        is_complete: bool,
-    ) -> anyhow::Result<()> {
+    async fn recover_from_backup(&mut self, share_copies: &Path, is_complete: bool) -> anyhow::Result<()> {
         (0..4).try_for_each(|node| self.cluster.kill(node))?;
-        let (backup, trust, last_trust) =
-            (self.backup.clone(), self.cluster.trust.clone(), share_copies.join("last.trust"));
-        fairpost::trust::save(&last_trust, &trust)?;
+        let backup = self.backup.clone();
         let mut next = Box::pin(self.cluster.prepare_recovery_from_copies(share_copies)).await?;
         for node in 0..4 {
             let restore =
                 format!("restore --accept-lost-revocations --config {}", next.nodes[node].config.display());
-            let mut output = self.backup_command(&format!("{restore} {backup}")).await?;
-            if !abandoned.is_empty() {
-                // Without the later trust file, the restore can't count them, and says "at least".
-                let count =
-                    output.err.split_once("the verdicts of ").and_then(|(_, rest)| rest.split(' ').next());
-                let is_counted =
-                    count.is_some_and(|it| it == "at" || it.parse().is_ok_and(|it| abandoned.len() <= it));
-                ensure!(
-                    output.code == Some(1) && is_counted,
-                    "{} proofs are left out: {output:?}",
-                    abandoned.len()
-                );
-            }
-            if is_stale && output.code == Some(1) {
-                output = self.backup_command(&format!("{restore} --abandon-later-epochs {backup}")).await?;
-            }
+            let output = self.backup_command(&format!("{restore} {backup}")).await?;
             // With nothing but a trust file left, the recovery goes on without a backup.
             let is_gone =
                 output.err.contains("contains no backup") && !Path::new(&backup).join("revocations").exists();
@@ -293,13 +253,6 @@ impl AccidentRun {
                 "{output:?}"
             );
             next.launch(node)?;
-        }
-        for mail in abandoned {
-            let (out, cluster) = (share_copies.join(mail.to_string()), last_trust.display());
-            let arguments = format!("proof --cluster {cluster} --out {} {backup} {mail}", out.display());
-            let output = self.backup_command(&arguments).await?;
-            ensure!(output.code == Some(0), "{output:?}");
-            ensure!(verify(&Proof::parse(&fs::read(out)?)?, &trust)?.exchange == *mail);
         }
         let old_cluster = self.old_cluster.insert(std::mem::replace(&mut self.cluster, next));
         let applied = old_cluster.apply_change(&mut self.cluster).await?;

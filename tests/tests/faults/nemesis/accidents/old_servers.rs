@@ -1,8 +1,7 @@
-//! Recovers the cluster from share backups that are up to three changes old, boots old servers, and replays the
-//! abandoned views.
+//! Recovers the cluster from share backups that are up to three changes old, while no trace of those changes is at
+//! hand. Then it boots old servers, and replays the abandoned views.
 //!
-//! No server, client or command leaves the recovered views, new mails open, and abandoned proofs verify. If one owner
-//! has restored an older backup, the alarm leads to the repair.
+//! No server, client or command leaves the recovered views, new mails open, and abandoned proofs verify.
 
 use std::fs;
 
@@ -33,12 +32,8 @@ struct StaleRecovery {
     returning: Vec<usize>,
     /// The other members keep their addresses.
     keeps_addresses: bool,
-    /// The old servers and their views are back before the recovery is applied.
-    returns_early: bool,
     /// The new servers get the change from `change apply`, and not from their owners.
     is_change_delivered: bool,
-    /// This member restores a backup from before the abandoned epochs.
-    with_older_backup: Option<usize>,
     has_later_change: bool,
 }
 
@@ -51,9 +46,7 @@ impl StaleRecovery {
             abandoned_changes: random.gen_range(1..=3),
             returning: [0, 1, 2, 3].choose_multiple(random, count).copied().collect(),
             keeps_addresses: count == 0 || random.gen_ratio(2, 3),
-            returns_early: random.r#gen(),
             is_change_delivered: random.gen_ratio(1, 3),
-            with_older_backup: random.gen_ratio(1, 3).then(|| random.gen_range(0..4)),
             has_later_change: random.r#gen(),
         }
     }
@@ -62,10 +55,7 @@ impl StaleRecovery {
 /// One old server announces an abandoned view whose number follows the recovered one's.
 fn default_seed() -> u64 {
     let fits = |it: StaleRecovery| {
-        (it.abandoned_changes, it.returning.len()) == (2, 1)
-            && it.keeps_addresses
-            && it.with_older_backup.is_some()
-            && !(it.returns_early || it.has_later_change)
+        (it.abandoned_changes, it.returning.len()) == (2, 1) && it.keeps_addresses && !it.has_later_change
     };
     (0..u64::MAX).find(|seed| fits(StaleRecovery::draw(*seed))).unwrap()
 }
@@ -95,7 +85,7 @@ impl AccidentRun {
     async fn outlive_old_servers(&mut self, recovery: &StaleRecovery) -> anyhow::Result<()> {
         let views = Box::pin(self.lose_cluster(recovery)).await.context("before the disaster")?;
         let (early_mail, abandoned_mail) = (self.provable_mails[0], self.provable_mails[1]);
-        Box::pin(self.recover_from_stale_shares(recovery, &views)).await.context("the recovery")?;
+        Box::pin(self.recover_from_stale_shares(recovery)).await.context("the recovery")?;
         Box::pin(self.expect_recovered_branch(recovery, &views)).await.context("after the recovery")?;
         if recovery.has_later_change {
             wait_for_epoch_start(&self.cluster.reconfigure(&["key", "refresh"]).await?).await;
@@ -104,17 +94,8 @@ impl AccidentRun {
         recovery.returning.iter().try_for_each(|node| self.old_cluster.as_mut().unwrap().kill(*node))?;
 
         let backup = self.backup.clone();
-        if let Some(node) = recovery.with_older_backup {
-            let advice = format!("restore the same backup, the newest, on n{} ", node + 1);
-            eventually(&advice, async || self.status_contains(&advice).await.then_some(())).await?;
-            self.cluster.stop(node).await?;
-            self.restore_and_launch(node, &backup).await?;
-        }
-        self.cluster.acknowledge_losses().await?;
         let answer = self.request(early_mail, "proof", DEADLINE).await?;
         ensure!(matches!(answer, Answer::Proof(_)), "{answer:?}");
-        let answer = self.request(abandoned_mail, "proof", DEADLINE).await?;
-        ensure!(matches!(&answer, Answer::Rejected(it) if it.contains("has lost records")), "{answer:?}");
         let abandoned = format!("--cluster {backup}/cluster.trust");
         Box::pin(
             self.run_ctl(&format!("backup proof {abandoned} --out {backup}.proof {backup} {abandoned_mail}")),
@@ -169,11 +150,7 @@ impl AccidentRun {
         Ok(views)
     }
 
-    async fn recover_from_stale_shares(
-        &mut self,
-        recovery: &StaleRecovery,
-        views: &[BeginEpochRequest],
-    ) -> anyhow::Result<()> {
+    async fn recover_from_stale_shares(&mut self, recovery: &StaleRecovery) -> anyhow::Result<()> {
         let in_place = Vec::from_iter(
             (0..4).filter(|node| recovery.keeps_addresses && !recovery.returning.contains(node)),
         );
@@ -186,23 +163,17 @@ impl AccidentRun {
             if recovery.is_change_delivered {
                 fs::remove_file(Config::load(&self.cluster.nodes[node].config)?.joins.unwrap().change)?;
             }
-            let suffix = if recovery.with_older_backup == Some(node) { "-older" } else { "" };
-            self.restore_and_launch(node, &format!("{}{suffix}", self.backup)).await?;
-        }
-        if recovery.returns_early {
-            self.boot_old_servers(recovery).await?;
-            self.replay_views(views, &in_place).await?;
+            self.restore_and_launch(node, &format!("{}-older", self.backup)).await?;
         }
         let (old, new) = (old.display(), self.cluster.path().display().to_string());
-        let apply =
-            format!("--ignore-old-servers --dir {old} --out {new}/cluster.trust {new}/cluster.change");
+        let apply = format!("--dir {old} --out {new}/cluster.trust {new}/cluster.change");
         ensure!(self.apply_change(&apply).await?, "the change is not applied");
         self.cluster.wait_for_epoch(1).await
     }
 
     async fn restore_and_launch(&mut self, node: usize, backup: &str) -> anyhow::Result<()> {
         let config = self.cluster.nodes[node].config.display();
-        let restore = format!("backup restore --abandon-later-epochs --config {config} {backup}");
+        let restore = format!("backup restore --config {config} {backup}");
         let output = Box::pin(self.run_ctl(&restore)).await?;
         ensure!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
         self.cluster.launch(node)

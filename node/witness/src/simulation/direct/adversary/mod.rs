@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
 use fairpost_proto::merkle;
@@ -353,8 +352,7 @@ impl Run<'_> {
         let promises = CollectedPaxosPromises { statements: statements.into_iter().collect(), evidence };
         // By this time, statements of any age would expire the mail.
         let (last_round, now) = (VotingRound::new(round.get() - 1)?, Timestamp::MAX);
-        let (opening, leaf) =
-            assemble(FeatureLevel::NEWEST, &world.view, exchange, last_round, &promises, now)?;
+        let (opening, leaf) = assemble(&world.view, exchange, last_round, &promises, now)?;
         for byzantine in self.byzantine_members() {
             let vote = world.sign(byzantine, rules::vote(&world.view, leaf.hash(), 1));
             self.network.record_direct_vote(byzantine, &vote, leaf);

@@ -104,8 +104,8 @@ impl DamageCluster {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: slow"]
 async fn proofs_outside_all_logs_survive_a_recovery() {
-    // From level 5 on, members fetch such proofs from each other, so none would stay on one disk alone.
-    let settings = Settings { level: Some(4), ..Settings::default() };
+    // With direct rounds, members fetch such proofs from each other, so none would stay on one disk alone.
+    let settings = Settings::log_only();
     let mut fixture = Box::pin(DamageCluster::with_settings(settings)).await;
     let [backup, halves, tokens, votes, saved, unsaved] =
         ["backup", "halves", "halves/tokens", "halves/votes", "n2/data", "n3/data"]

@@ -11,7 +11,7 @@ pub(super) const CONSTRUCTED: u8 = 0x20;
 
 /// What is wrong with a length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::crypto::cert_chain) enum Error {
+pub(super) enum Error {
     /// The length is missing, or is not valid DER.
     #[error("the DER value at byte {at} has no valid length")]
     NoLength { at: usize },
@@ -24,7 +24,7 @@ pub(in crate::crypto::cert_chain) enum Error {
 }
 
 /// Checks all values in `der` recursively. `start` is the offset of `der`, for errors.
-pub(in crate::crypto::cert_chain) fn check(der: &[u8], start: usize, depth: usize) -> Result<(), Error> {
+pub(super) fn check(der: &[u8], start: usize, depth: usize) -> Result<(), Error> {
     let mut rest = der;
     while let Some(tag) = rest.first().copied() {
         let offset = start + der.len() - rest.len();

@@ -12,7 +12,7 @@ const SET: u8 = 0x31;
 
 /// Returns `der`, whose lengths must have been checked, with the elements of each SET sorted. Values nested inside
 /// those elements are unchanged.
-pub(in crate::crypto::cert_chain) fn sort(der: &[u8]) -> Vec<u8> {
+pub(super) fn sort(der: &[u8]) -> Vec<u8> {
     let mut sorted = Vec::with_capacity(der.len());
     for (header, content) in values(der) {
         sorted.extend(header);

@@ -1,5 +1,5 @@
-//! The archive of version 0.1.0-2: verdicts of retired epochs, record by record. It is only read, until the
-//! [history store](super::PastEpochStore) has its content.
+//! The archive of version 0.1.0-2: verdicts of retired epochs, record by record. Only the [migration](crate::migrate)
+//! and salvage read it.
 
 use std::path::{Path, PathBuf};
 
