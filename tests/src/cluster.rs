@@ -172,7 +172,8 @@ pub struct Cluster {
     folder: TempDir,
     /// Reserves the cluster's port range, so that no other test takes the port of a stopped node.
     _ports: TcpListener,
-    is_log_only: bool,
+    /// As in [`Settings`].
+    pub is_log_only: bool,
 }
 
 impl Cluster {

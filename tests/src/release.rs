@@ -8,12 +8,6 @@ use anyhow::ensure;
 
 use crate::{Cluster, CommandOutput, Settings, binary, ctl, eventually, run};
 
-/// The commit of version 0.2.0, which knows no confirmations.
-pub const BEFORE_CONFIRMATIONS: &str = "a84b2e0";
-/// The commit of version 0.5.0, whose gateway has no journal.
-pub const BEFORE_JOURNAL: &str = "61fdaeb";
-/// The commit of version 0.6.0, whose servers report no overdue log position.
-pub const BEFORE_OVERDUE_POSITIONS: &str = "6b4504e";
 /// The commit of the latest release.
 pub const LATEST: &str = "2d6803a";
 

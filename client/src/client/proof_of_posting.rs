@@ -42,8 +42,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Stranger`] for anybody but the sender; otherwise those of [`Client::status`]. Servers of version 0.1.0
-    /// can't confirm it.
+    /// [`Error::Stranger`] for anybody but the sender; otherwise those of [`Client::status`].
     pub async fn post(&self, identity: &Identity, mail: &SealedMail) -> Result<PostingProof, Error> {
         check_party(identity, mail, Party::Sender)?;
         let deadline = Instant::now() + self.options.deadline;

@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! A call from a member or an operator goes to the epoch named in its metadata ([`FOR_EPOCH`]). Without that it goes to
-//! the newest epoch on the port that received it, as version 0.1.0-2 expects, or else to the newest of all.
+//! the newest epoch on the port that received it, which an old view may name, or else to the newest of all.
 //!
 //! The metadata is only for routing: each engine authenticates the caller and checks the Raft group itself, and votes
 //! name their epoch.

@@ -362,7 +362,6 @@ fn to_transport_result<T>(response: Result<T, Status>) -> Result<T, Error> {
     match response {
         Ok(response) => Ok(response),
         Err(status) if status.code() == Code::InvalidArgument => Err(Error::Refused(explain(&status))),
-        Err(status) if status.code() == Code::Unimplemented => Err(Error::Unsupported),
         Err(status) => Err(Error::Unreachable(explain(&status))),
     }
 }

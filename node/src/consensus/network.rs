@@ -351,17 +351,14 @@ impl<T: Transport> Connection<T> {
         overtaken_failure()
     }
 
-    /// Sends a pre-vote request. Returns whether the member would grant the vote, and its term (0 if unknown). A member
-    /// that does not support pre-votes counts as agreeing; its real vote then decides.
+    /// Sends a pre-vote request. Returns whether the member would grant the vote, and its term (0 if unknown).
     pub(super) async fn request_pre_vote(&self, request: &ElectionRequest) -> (bool, u64) {
         let Ok(message) = self.encode_request(request, Bytes::new()) else { return (false, 0) };
         let sent_at = Instant::now();
-        match self.network.transport.pre_vote(self.to, &self.member, message).await {
-            Err(Error::Unsupported) => (true, 0),
-            response => match self.decode_response::<ElectionResponse>(response, sent_at) {
-                Ok((response, _)) => (response.vote_granted, response.vote.leader_id.term),
-                Err(_) => (false, 0),
-            },
+        let response = self.network.transport.pre_vote(self.to, &self.member, message).await;
+        match self.decode_response::<ElectionResponse>(response, sent_at) {
+            Ok((response, _)) => (response.vote_granted, response.vote.leader_id.term),
+            Err(_) => (false, 0),
         }
     }
 
@@ -560,7 +557,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let bytes_sent = Arc::clone(&transfer.bytes_sent);
         let (transport, to, member) = (self.network.transport.clone(), self.to, self.member.clone());
         let send_snapshot = async move {
-            // Ask which part the follower already holds. If it is too old for that call, or silent, send everything.
+            // Ask which part the follower already holds. If it is silent, send everything.
             let resume_point = timeout(HEARTBEAT_TIMEOUT, transport.held(to, &member)).await;
             let resume_point = resume_point.ok().and_then(Result::ok).unwrap_or_default();
             let chunks = snapshot::chunks(source, resume_point).inspect(move |chunk: &Bytes| {

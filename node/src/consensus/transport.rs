@@ -14,9 +14,6 @@ pub enum Error {
     Unreachable(String),
     #[error("the Raft request was refused: {0}")]
     Refused(String),
-    /// It runs an earlier version that does not support this call.
-    #[error("the other member's software version does not support this call")]
-    Unsupported,
 }
 
 /// The transport for Raft's messages.
@@ -44,36 +41,24 @@ pub trait Transport: Clone + Send + Sync + 'static {
         request: Bytes,
     ) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
-    /// Sends a pre-vote request to [`RaftHandle::pre_vote`](super::RaftHandle::pre_vote). The default behaves like an
-    /// earlier version, which does not support it.
+    /// Sends a pre-vote request to [`RaftHandle::pre_vote`](super::RaftHandle::pre_vote).
     fn pre_vote(
         &self,
         to: u64,
         member: &Member,
         request: Bytes,
-    ) -> impl Future<Output = Result<Bytes, Error>> + Send {
-        let _ = (to, member, request);
-        std::future::ready(Err(Error::Unsupported))
-    }
+    ) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
-    /// Sends a leadership transfer request to [`RaftHandle::take_lead`](super::RaftHandle::take_lead). The default
-    /// behaves like an earlier version, which does not support it.
+    /// Sends a leadership transfer request to [`RaftHandle::take_lead`](super::RaftHandle::take_lead).
     fn take_lead(
         &self,
         to: u64,
         member: &Member,
         request: Bytes,
-    ) -> impl Future<Output = Result<Bytes, Error>> + Send {
-        let _ = (to, member, request);
-        std::future::ready(Err(Error::Unsupported))
-    }
+    ) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
-    /// Asks how much of a snapshot the member has already: [`RaftHandle::held`](super::RaftHandle::held). The default
-    /// behaves like an earlier version, which does not support it.
-    fn held(&self, to: u64, member: &Member) -> impl Future<Output = Result<Bytes, Error>> + Send {
-        let _ = (to, member);
-        std::future::ready(Err(Error::Unsupported))
-    }
+    /// Asks how much of a snapshot the member has already: [`RaftHandle::held`](super::RaftHandle::held).
+    fn held(&self, to: u64, member: &Member) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
     /// Sends a snapshot, in chunks of at most [`CHUNK_BYTES`](super::CHUNK_BYTES), to
     /// [`RaftHandle::install_snapshot`](super::RaftHandle::install_snapshot).

@@ -14,8 +14,6 @@
 //! - A probe ends when the leader owes nothing more, with a rejection that this member can confirm, or after
 //!   `MAX_PROBE_TIMEOUTS` timeouts.
 //! - A member runs at most `MAX_PROBES_PER_MEMBER` probes per requester, itself included.
-//! - A late token is timed in the same way, within `token_probe_limits`. In place of resubmitting a command, the member
-//!   tries to open the next round, and the leader gets the time for that on top.
 //!
 //! # Guarantees
 //!
@@ -29,13 +27,11 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::future::pending;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use fairpost_api::tls::ConcurrencyPermit;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, SuspectRequest};
-use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::log_entry::{ClientCommand, Command};
+use fairpost_proto::log_entry::Command;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::spawn_blocking;
@@ -44,66 +40,51 @@ use tracing::debug;
 
 use super::RequestCoordinator;
 use super::command_effect::Effect;
-use super::leader_duty::{Goal, LeaderDuty, TOKEN_POLL_INTERVAL};
+use super::leader_duty::LeaderDuty;
 use super::leader_stall_timers::Timer;
-use super::token_probe_limits::TokenProbeLimits;
 use crate::consensus;
 use crate::host::pause_aware_timers;
 use crate::key_ceremony::leader_timeout::{
     self, MAX_PROBE_TIMEOUTS, ProbeConcurrencyLimiter, RESUBMIT_INTERVAL,
 };
 use crate::members::MemberClients;
-use crate::signing::voting_rounds::repair_time;
 
 /// Maximum number of concurrent probes per requesting member.
 const MAX_PROBES_PER_MEMBER: usize = 4;
-
-/// Identifies a timer: the command's effect, whether the goal is its token, and the member that requested it, if any.
-type TimerKey = (Effect, bool, Option<u16>);
 
 /// This member's timed commands and probes. Clones share their state.
 #[derive(Clone)]
 pub struct LeaderProbes {
     /// This server's commands that are being timed, each with the signal that stops its timer.
-    running_timers: Arc<Mutex<HashMap<TimerKey, Arc<Notify>>>>,
+    running_timers: Arc<Mutex<HashMap<Effect, Arc<Notify>>>>,
     /// First come, first served, so that a leader can't keep a command from its probe by delaying newer ones.
     own_probes: Arc<Semaphore>,
     /// Keyed by requester too, so that no member can pre-empt another's probe.
     requested_probes: ProbeConcurrencyLimiter<u16, (u16, Effect), MAX_PROBES_PER_MEMBER>,
-    token_limits: Arc<TokenProbeLimits>,
 }
 
 impl Default for LeaderProbes {
     fn default() -> Self {
-        let (running_timers, requested_probes, token_limits) = Default::default();
-        Self {
-            running_timers,
-            own_probes: Arc::new(Semaphore::new(MAX_PROBES_PER_MEMBER)),
-            requested_probes,
-            token_limits,
-        }
+        let (running_timers, requested_probes) = Default::default();
+        Self { running_timers, own_probes: Arc::new(Semaphore::new(MAX_PROBES_PER_MEMBER)), requested_probes }
     }
 }
 
 impl LeaderProbes {
     /// Times the leader on a command that this server submits, unless an earlier attempt has started its timer. Returns
-    /// the signal that stops the timer. `requester_permit` is set if a token is timed at another member's request.
+    /// the signal that stops the timer.
     pub(super) fn start_timer(
         &self,
         coordinator: &RequestCoordinator,
         command: &Command,
-        goal: Goal,
-        requester_permit: Option<ConcurrencyPermit<u16>>,
     ) -> Option<Arc<Notify>> {
         let effect = Effect::of(&coordinator.view, command)?;
-        let key =
-            (effect, matches!(goal, Goal::Token(_)), requester_permit.as_ref().map(ConcurrencyPermit::key));
-        let stop = match self.running_timers.lock().entry(key) {
+        let stop = match self.running_timers.lock().entry(effect) {
             Entry::Occupied(running) => return Some(Arc::clone(running.get())),
             Entry::Vacant(slot) => Arc::clone(slot.insert(Arc::default())),
         };
-        let (duty, timer) =
-            (LeaderDuty::new(coordinator, command.clone(), effect, goal), coordinator.timers.start());
+        let duty = LeaderDuty { coordinator: coordinator.clone(), command: command.clone(), effect };
+        let timer = coordinator.timers.start();
         let stop_signal = Arc::clone(&stop);
         tokio::spawn(async move {
             let (probes, mut leader) = (&duty.coordinator.trials, duty.coordinator.consensus.watch_leader());
@@ -113,30 +94,15 @@ impl LeaderProbes {
                 () = stop_signal.notified() => {}
                 // Raft has stopped, and this task must not keep the databases open.
                 _ = leader.wait_for(|_| false) => {}
-                () = probes.probe_if_slow(&duty, &timer, requester_permit.is_none()) => {}
+                () = probes.probe_if_slow(&duty, &timer) => {}
             }
-            probes.running_timers.lock().remove(&key);
+            probes.running_timers.lock().remove(&effect);
         });
         Some(stop)
     }
 
-    /// Times how long the leader takes to bring a mail to its token, if the mail is in the ledger.
-    pub(super) fn start_token_timer(
-        &self,
-        coordinator: &RequestCoordinator,
-        exchange: ExchangeId,
-        requester_permit: Option<ConcurrencyPermit<u16>>,
-    ) {
-        if let Ok(Some(record)) = coordinator.ledger.exchange(&exchange) {
-            // An expiry command identifies the mail to the other members, and stays valid whatever becomes of the
-            // parties' certificates.
-            let expiry = ClientCommand { verdict: Verdict::Expired, nro: record.nro, evidence: None };
-            self.start_timer(coordinator, &expiry.into(), Goal::Token(exchange), requester_permit);
-        }
-    }
-
     /// After half a progress timeout, probes the leader with the command, and asks the other members to do the same.
-    async fn probe_if_slow(&self, duty: &LeaderDuty, timer: &Timer, is_own_request: bool) {
+    async fn probe_if_slow(&self, duty: &LeaderDuty, timer: &Timer) {
         let consensus = &duty.coordinator.consensus;
         let half_timeout = consensus.progress_timeout() / 2;
         timer
@@ -144,9 +110,6 @@ impl LeaderProbes {
                 pause_aware_timers::sleep(half_timeout)
             })
             .await;
-        if let Goal::Token(exchange) = duty.goal {
-            return Box::pin(self.probe_token(duty, exchange, timer, is_own_request)).await;
-        }
         let _permit = tokio::select! {
             permit = self.own_probes.acquire() => permit,
             // Parties' requests would pile up during an outage. A retry starts a new timer.
@@ -163,54 +126,6 @@ impl LeaderProbes {
         }
     }
 
-    /// Keeps asking for a new round while a token is late, and suspects the leader if that does not help. Holds no
-    /// permit of `own_probes` while it waits, or a leader could use them up with tokens that it delays a little.
-    async fn probe_token(
-        &self,
-        duty: &LeaderDuty,
-        exchange: ExchangeId,
-        timer: &Timer,
-        is_own_request: bool,
-    ) {
-        let _token_permit = if is_own_request { self.token_limits.acquire_own_permit().await } else { None };
-        let max_faults = duty.coordinator.view.quorum().f();
-        let mut was_leader_timed = false;
-        let decidable_round = || {
-            let coordinator = duty.coordinator.clone();
-            spawn_blocking(move || coordinator.decidable_round(&exchange))
-        };
-        let time_leader = async {
-            let Ok(Some(round)) = decidable_round().await else { return };
-            // The permit limits the rate of these requests. Skipping one is harmless: a waiting party contacts the
-            // other members itself.
-            if is_own_request && let Ok(_permit) = self.own_probes.try_acquire() {
-                request_probes(duty);
-                sleep(RESUBMIT_INTERVAL).await;
-            }
-            pause_aware_timers::sleep(repair_time(round)).await;
-            if matches!(decidable_round().await, Ok(Some(_)))
-                && self.token_limits.may_blame(&exchange, max_faults, Instant::now())
-            {
-                was_leader_timed = true;
-                suspect_stalled_leaders(&duty.coordinator.consensus, timer).await;
-            }
-        };
-        let duty_ended = async {
-            while duty.is_owed() {
-                duty.coordinator.rounds.stuck(exchange);
-                sleep(TOKEN_POLL_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = duty_ended => timer.complete(),
-            () = time_leader => {}
-        }
-        if was_leader_timed && let Some(leader) = duty.replaced_leader() {
-            self.token_limits.record_failure(exchange, leader, Instant::now());
-        }
-    }
-
     /// Starts a probe at the request of `member`, for a command that [`RequestCoordinator::verify_command`] has passed.
     pub(crate) fn start_requested_probe(
         &self,
@@ -219,14 +134,9 @@ impl LeaderProbes {
         command: Command,
         effect: Effect,
     ) {
-        if let Effect::Verdict(exchange, _) | Effect::Round(exchange, _) = effect
-            && let Some(permit) = self.token_limits.try_acquire_for(member)
-        {
-            self.start_token_timer(coordinator, exchange, Some(permit));
-        }
         let Some(permit) = self.requested_probes.per_requester.take(member) else { return };
         let Some(running_guard) = self.requested_probes.per_subject.take((member, effect)) else { return };
-        let duty = LeaderDuty::new(coordinator, command, effect, Goal::Recorded);
+        let duty = LeaderDuty { coordinator: coordinator.clone(), command, effect };
         if duty.is_owed() {
             tokio::spawn(async move {
                 let _guards = (permit, running_guard);
@@ -282,7 +192,7 @@ async fn probe(duty: &LeaderDuty) {
     let _uncommitted_guard = matches!(duty.command, Command::Party(_)).then(|| coordinator.waiting.enter());
     // A new timer, because the resubmitted command queues behind all that are pending now.
     let timer = coordinator.timers.start();
-    // Poll, because no single event covers the ledger, the votes and the hand-over.
+    // Poll, because no single event covers the ledger, direct rounds and the hand-over.
     let duty_ended = async {
         while duty.is_owed() {
             sleep(super::RETRY_DELAY).await;

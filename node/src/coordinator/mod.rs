@@ -15,7 +15,6 @@ mod leader_duty;
 pub mod leader_progress_probes;
 pub mod leader_stall_timers;
 pub(crate) mod metrics;
-mod token_probe_limits;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,7 +35,6 @@ use tracing::{Instrument as _, debug};
 
 use self::command_effect::{Effect, confirms_rejection};
 pub(crate) use self::direct_fallback::WaitingRequest;
-use self::leader_duty::Goal;
 use self::leader_progress_probes::{LeaderProbes, is_rejected};
 use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
@@ -56,7 +54,7 @@ use crate::{disk_space, signing};
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum interval between clock readings while waiting for a deadline, because the clock may have been adjusted.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a request waits for a token before the leader is timed for it.
+/// How long a request waits for a token before it asks for a new round.
 const LATE_TOKEN_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The key under which verified requests are counted against a quota.
@@ -288,9 +286,6 @@ impl RequestCoordinator {
         self.check_revocations(client_command)?;
         let command = Command::Party(client_command.clone());
         let uncommitted_guard = self.waiting.enter();
-        // Without `exchange` the request is resubmitted or inherited. Its votes may split under any leader, so the
-        // leader owes no quorum certificate.
-        let goal = if exchange.is_some() { Goal::Certified } else { Goal::Recorded };
         loop {
             // An earlier attempt may have succeeded, with only the leader's response lost.
             if exchange.map(|exchange| self.has_verdict(exchange)).transpose()? == Some(true) {
@@ -306,7 +301,7 @@ impl RequestCoordinator {
                 drop(uncommitted_guard);
                 return std::future::pending().await;
             }
-            let result = match self.submit_timed(&command, goal).await {
+            let result = match self.submit_command(&command).await {
                 Ok(result) => result,
                 Err(problem) => {
                     debug!(problem, "failed to commit a command to the Raft log; retrying");
@@ -354,12 +349,7 @@ impl RequestCoordinator {
     /// Submits a command once, and returns the leader's answer. The leader is [timed](leader_progress_probes) from the
     /// first attempt on, even if the caller stops waiting.
     pub(crate) async fn submit_command(&self, command: &Command) -> Result<CommandResult, String> {
-        self.submit_timed(command, Goal::Recorded).await
-    }
-
-    /// Submits a command once, while the leader probes (`trials`) time its progress towards `goal`.
-    async fn submit_timed(&self, command: &Command, goal: Goal) -> Result<CommandResult, String> {
-        let stop_timer = self.trials.start_timer(self, command, goal, None);
+        let stop_timer = self.trials.start_timer(self, command);
         let result = self.send_to_leader(command, false).await?;
         if let Some(stop_timer) = stop_timer.filter(|_| is_rejected(self, command, &result)) {
             stop_timer.notify_one();
@@ -414,17 +404,19 @@ impl RequestCoordinator {
         request_started_at: Instant,
     ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
         let mut missing_shares_gauge = None;
-        let mut time_late_token = Box::pin(async {
+        let mut report_late_token = Box::pin(async {
             loop {
                 tokio::time::sleep(LATE_TOKEN_THRESHOLD).await;
-                self.trials.start_token_timer(self, *exchange, None);
+                if !self.has_left_log(exchange) {
+                    self.rounds.stuck(*exchange);
+                }
             }
         });
         loop {
             let frozen = self.ledger.tenure().frozen();
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, request_started_at) => token,
-                () = &mut time_late_token => continue,
+                () = &mut report_late_token => continue,
                 () = frozen => return Err(error::unavailable("a reconfiguration has moved this mail to the cluster's \
                     new members: retry")),
             };

@@ -26,7 +26,7 @@ pub(super) async fn probe(mut client: ConditionsClient<EpochChannel>, is_broken:
         sleep_until(ticker::next(if failing_since.is_some() { RETRY_INTERVAL } else { PROBE_INTERVAL }))
             .await;
         let Some(is_broken) = is_broken.upgrade() else { return };
-        // An error that the member has sent, as older versions do, has no source, and shows that the link works.
+        // An error that the member has sent has no source, and shows that the link works.
         let response = timeout(CALL_TIMEOUT, client.get_conditions(GetConditionsRequest {})).await;
         let link_works =
             response.is_ok_and(|response| response.err().is_none_or(|status| status.source().is_none()));

@@ -114,7 +114,7 @@ pub(super) async fn run(
     let in_flight_limiter =
         InFlightRequestLimiter::new(Admission::new(&config.limits), authenticator.clone(), &config.limits);
     let (_, health) = crate::telemetry::health::reporter().await;
-    // Other services would return UNIMPLEMENTED by default, which callers would take for an older version.
+    // Other services would return UNIMPLEMENTED by default, which callers would not retry.
     let no_data_response = || std::future::ready(Status::unavailable(NO_DATA_MESSAGE).into_http::<Body>());
     let router = server(&config.limits)
         .layer(in_flight_limiter)

@@ -188,7 +188,7 @@ impl VotingRoundTask {
             .filter(|(_, (first_report_at, _))| now.duration_since(*first_report_at) >= base_timeout);
         let mut stuck: Vec<_> =
             stuck.map(|(exchange, (first_report_at, _))| (*first_report_at, *exchange)).collect();
-        // Oldest first, because the leader's progress is judged by the oldest pending token.
+        // Oldest first, so that no token starves.
         stuck.sort_unstable();
         let stuck = stuck.into_iter().map(|(_, exchange)| exchange).collect();
         let witness = &self.options.witness;
@@ -218,11 +218,6 @@ fn round_timeout(base_timeout: Duration, round: VotingRound) -> Duration {
     let doublings = round.get().saturating_sub(2).min(MAX_DOUBLINGS);
     let leader_timeout = Duration::from_secs(1 << doublings).min(MAX_ROUND_TIMEOUT);
     base_timeout + leader_timeout.saturating_sub(LEADER_ROUND_TIMEOUT)
-}
-
-/// How long it may take a follower to get the next round ordered, once it reports an exchange in `round` as stuck.
-pub fn repair_time(round: VotingRound) -> Duration {
-    round_timeout(FOLLOWER_ROUND_TIMEOUT, round) + ATTEMPT_TIMEOUT
 }
 
 /// Collects statements for the exchange's next round until they make a leaf, and has the round ordered.

@@ -1,4 +1,4 @@
-//! Checks that released versions can open what this version has written.
+//! Checks that the previous release can open what this version has written.
 
 use super::{ColumnFamilySpec, Ledger};
 use crate::consensus::LogStore;
@@ -21,6 +21,6 @@ fn databases_have_only_released_columns() {
     ];
     assert_eq!(
         found, expected,
-        "0.1.0 cannot open a database with an unknown column family: put new data into a database of its own"
+        "0.8.0 cannot open a database with an unknown column family: put new data into a database of its own"
     );
 }

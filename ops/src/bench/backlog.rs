@@ -105,6 +105,6 @@ mod tests {
         assert_eq!(is_sustained(|second| Some(second * 40), 0), Some(false));
         assert_eq!(is_sustained(|_| Some(0), 40), Some(false));
         assert_eq!(is_sustained(|_| Some(32_768), 0), Some(false));
-        assert_eq!(is_sustained(|_| None, 0), None, "an older server has no such gauge");
+        assert_eq!(is_sustained(|_| None, 0), None, "a missing gauge shows no trend");
     }
 }

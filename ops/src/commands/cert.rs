@@ -205,7 +205,7 @@ fn revoke(files: &ClusterFileArgs, only_approve: bool, paths: &[PathBuf]) -> any
         .ok()
         .filter(|report| report.state != status::ClusterHealth::Unreached);
     print_stderr(if covers_key {
-        "servers from version 0.5.0 on also refuse its key in every other certificate of that address or CA"
+        "the servers also refuse its key in every other certificate of that address or CA"
     } else {
         "this is the CA's revocation, so other certificates with the same key stay valid"
     });

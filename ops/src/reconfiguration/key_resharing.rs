@@ -95,8 +95,7 @@ pub(super) async fn reshare(
                     for message in &response.messages {
                         has_progressed |= append_message(&mut resharing, &mut transcript, message);
                     }
-                    // `lost` is the server's obstacle. Version 0.3.0 never reports this one, and so is never asked to
-                    // forgo its share: it would store the new one unencrypted.
+                    // `lost` is the server's obstacle.
                     if response.lost == joining::Error::NewPassphrase.to_string()
                         && !without_old_share.contains(&server.name)
                     {

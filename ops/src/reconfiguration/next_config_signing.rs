@@ -122,7 +122,6 @@ pub(super) async fn recover(
     let faults = trust.view().quorum().f();
     let skew = options.trust.view().parameters().skew.millis();
     let mut signed_config = ClusterSignedConfig::new(trust, options.change.to_bytes())?;
-    // Servers before version 0.4.0 report no start, and go by the change.
     let (common_start_millis, max_excess_over_honest_start) =
         common_start(start_times, faults, skew).unwrap_or((signed_config.from.millis(), 0));
     signed_config.from = Timestamp::from_millis(common_start_millis).unwrap_or(signed_config.from);
@@ -131,9 +130,7 @@ pub(super) async fn recover(
     tokio::time::sleep(Duration::from_millis(3 * skew + max_excess_over_honest_start + 1000)).await;
     // Send the common start only now, because a server accepts none that is far ahead of its clock.
     let (_, start_times) = sign_recovery_view(options, servers, shares, common_start_millis).await?;
-    for (server, start) in
-        servers.iter().zip(&start_times).filter(|_| start_times.iter().any(Option::is_some))
-    {
+    for (server, start) in servers.iter().zip(&start_times) {
         if let Some(warning) = start_mismatch_warning(&server.name, *start, common_start_millis) {
             report_progress(&warning);
         }

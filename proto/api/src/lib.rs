@@ -34,7 +34,7 @@ pub const GROUP: &str = "fairpost-group-bin";
 pub const FOR_EPOCH: &str = "fairpost-for-epoch";
 
 /// The metadata of a response to `ConfirmPosting` that names the newest view that the server knows. Its value is the 32
-/// bytes of that view's digest. Servers before version 0.7.0 omit it.
+/// bytes of that view's digest.
 pub const NEWEST_VIEW: &str = "fairpost-newest-view-bin";
 
 /// The `ErrorInfo` reasons that deny that an exchange has a verdict. A server that has the verdict returns it instead,

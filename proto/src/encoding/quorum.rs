@@ -62,7 +62,7 @@ impl Quorum {
         self.f
     }
 
-    /// Whether the members decide mails without the log if that stalls, which only a Byzantine member can cause.
+    /// Whether the members decide mails without the log if that stalls.
     pub const fn has_direct_rounds(self) -> bool {
         self.f() > 0
     }

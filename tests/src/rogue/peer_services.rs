@@ -230,7 +230,9 @@ impl Consensus for RogueServices {
     }
 
     async fn pre_vote(&self, _: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        Err(Status::unimplemented("the rogue does not answer pre-votes"))
+        // Agreeing lets each candidate go on to the real vote, where the rogue's attacks are.
+        let response = ElectionResponse { vote: Default::default(), vote_granted: true, last_log_id: None };
+        raft_response(message::encode(&response), Bytes::new()).map(Response::new)
     }
 
     async fn take_lead(&self, _: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {

@@ -1,4 +1,5 @@
-//! Tests that a Byzantine leader is replaced if it ignores one kind of command, or obstructs one mail's rounds.
+//! Tests that a Byzantine leader is replaced if it ignores one kind of command, and that direct rounds end a mail
+//! whose rounds it obstructs.
 
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +28,11 @@ async fn run_under_censorship<T>(
         result = victim => result.context("the leader's victim was not served")?,
         exit = Box::pin(censor.lead(is_censored, &has_censored, random)) => bail!("the rogue has stopped: {exit:?}"),
     };
-    if !has_censored.load(Ordering::Relaxed) || suspicion_count(&setup.cluster, setup.honest[0]).await? == 0 {
+    let needs_suspicion = setup.cluster.is_log_only;
+    if needs_suspicion
+        && (!has_censored.load(Ordering::Relaxed)
+            || suspicion_count(&setup.cluster, setup.honest[0]).await? == 0)
+    {
         restart_scenario("the rogue lost its term for another reason").await;
     }
     Ok(result)
@@ -93,7 +98,7 @@ async fn a_leader_that_ignores_rounds_is_replaced() {
 #[ignore = "system, long: slow"]
 async fn hiding_a_round_from_one_member_fails() {
     run_cells_with(
-        Settings::log_only(),
+        Settings::default(),
         "hidden round",
         Role::Leader,
         &[Ally::Recipient],
@@ -138,7 +143,7 @@ async fn assert_proved_despite(
     behaviour: &str,
     obstruct: impl AsyncFn(Censor<'_>, ExchangeId, Command) -> anyhow::Result<()>,
 ) {
-    run_cells_with(Settings::log_only(), behaviour, Role::Leader, &[Ally::Recipient], async |setup, _, _| {
+    run_cells_with(Settings::default(), behaviour, Role::Leader, &[Ally::Recipient], async |setup, _, _| {
         let (setup, mut sealed) = (&*setup, setup.seal()?);
         let (exchange, receipt) = (sealed.exchange(), setup.receipt(&sealed)?);
         setup.rogue.set_share_handler(|_, _| None);
@@ -161,9 +166,6 @@ async fn assert_proved_despite(
             "the proof shows {} instead of a delivery",
             report.verdict
         );
-        if suspicion_count(&setup.cluster, setup.honest[0]).await? == 0 {
-            restart_scenario("the rogue lost its term for another reason").await;
-        }
         Ok(Trace { party_verdicts: vec![(exchange, Verdict::Released)], mails: vec![sealed] })
     })
     .await;

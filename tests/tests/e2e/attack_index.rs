@@ -59,8 +59,9 @@
 //! - Followers replace a leader that stalls or that ignores some clients. `a_leader_that_does_nothing_is_replaced`,
 //!   `a_censoring_leader_is_replaced_under_overload`.
 //! - They also replace one that ignores a later voting round or a revocation.
-//!   `a_leader_that_ignores_rounds_is_replaced`, `hiding_a_round_from_one_member_fails`,
-//!   `a_leader_that_ignores_revocations_is_replaced`.
+//!   `a_leader_that_ignores_rounds_is_replaced`, `a_leader_that_ignores_revocations_is_replaced`.
+//! - Direct rounds end a mail whose rounds the leader hides or aborts. `hiding_a_round_from_one_member_fails`,
+//!   `hiding_the_first_round_fails`, `aborting_each_round_with_the_next_fails`.
 //! - A member cannot make the others suspect a leader over a command for which nobody votes.
 //!   `probes_for_undecidable_commands_depose_nobody`.
 //! - Leader leases and exponential backoff limit how often a member can trigger elections.

@@ -1,4 +1,4 @@
-//! Tests that a gateway of an earlier release keeps working while a new one migrates their database and runs beside it.
+//! Tests that a gateway of the previous release keeps working while a new one migrates their database and runs beside it.
 
 use std::io::Cursor;
 use std::net::Ipv4Addr;
@@ -8,7 +8,7 @@ use fairpost::{Address, Protocol};
 use fairpost_fixtures::postgres;
 use fairpost_tests::fault_injection::command;
 use fairpost_tests::postfix::MailServer;
-use fairpost_tests::release::{BEFORE_JOURNAL, BEFORE_OVERDUE_POSITIONS, LATEST, Release};
+use fairpost_tests::release::{LATEST, Release};
 use fairpost_tests::{Cluster, Settings, certified_identity, eventually};
 
 use crate::browser::Browser;
@@ -39,11 +39,6 @@ async fn wait_for_notification(provider: &TestProvider, to: &str, text: &str) {
             .find(|mail| mail.contains(to) && mail.contains(text))
     };
     eventually(&format!("Anna's notification about {to} with {text:?}"), find_notification).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_last_release_works_beside_this_one() {
-    Box::pin(run_beside(LATEST, "We have disabled the link", "The provider states that it disabled")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,25 +111,13 @@ async fn the_last_release_breaks_no_hold_and_undoes_no_erasure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_of_0_6_keeps_working() {
-    let statement = "The provider states that it disabled";
-    Box::pin(run_beside(BEFORE_OVERDUE_POSITIONS, "We have disabled the link", statement)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_of_0_5_keeps_working() {
-    // That release knows no disabled links, and reports an outage with this reason.
-    let statement = "The provider states that its service had an outage";
-    Box::pin(run_beside(BEFORE_JOURNAL, "disabled the recipient", statement)).await;
-}
-
-async fn run_beside(commit: &str, disabled_link_notice: &str, disabled_link_statement: &str) {
+async fn the_last_release_works_beside_this_one() {
     let database = postgres::Server::start();
     let settings = format!("database = '{}'", database.address("postgres"));
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let mut provider =
         TestProvider::without_gateway(cluster, MailServer::start().await.unwrap(), &settings, vec![]).await;
-    provider.gateway.release = Release::from_commit(commit).unwrap();
+    provider.gateway.release = Release::from_commit(LATEST).unwrap();
     provider.gateway.launch();
     for to in ["early@example.net", "erased@example.net"] {
         send(&provider, to).await;
@@ -154,7 +137,7 @@ async fn run_beside(commit: &str, disabled_link_notice: &str, disabled_link_stat
     // With the new gateway stopped, the old one must report what the new program's commands have done.
     new_gateway.kill();
     new_gateway.succeed("customer remove --yes --force erased@example.net").await;
-    wait_for_notification(&provider, "erased@example.net", disabled_link_notice).await;
+    wait_for_notification(&provider, "erased@example.net", "We have disabled the link").await;
     send(&provider, "alone@example.net").await;
     provider.gateway.succeed("mail withdraw --sender example.org --since 2020-01-01").await;
     provider.gateway.wait_for_stage("withdrawn", 3).await;
@@ -166,7 +149,7 @@ async fn run_beside(commit: &str, disabled_link_notice: &str, disabled_link_stat
     let certificates: Vec<_> = files.filter(|file| file.exists()).map(|file| pdf_text(&file)).collect();
     assert_eq!(certificates.len(), 5);
     for text in certificates {
-        let has_obstacle = text.contains(disabled_link_statement);
+        let has_obstacle = text.contains("The provider states that it disabled");
         assert_eq!(has_obstacle, text.contains("erased@example.net"), "{text}");
     }
     let history = new_gateway.succeed("mail find erased@example.net").await;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use fairpost_api::v1::PrepareEpochRequest;
+use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_tests::release::Release;
 use fairpost_tests::{Settings, ctl, wait_for_epoch_start};
 
@@ -54,6 +56,13 @@ pub(crate) async fn level_rises_under_load(old: Release) {
     let change = upgrade.cluster.path().join("cluster.change").display().to_string();
     std::fs::write(&change, old_ctl(&["key", "refresh"]).stdout().await.unwrap()).unwrap();
     old_ctl(&["change", "approve", &change]).expect(0).await;
+
+    // The change would undo a raise, as soon as one server has it.
+    let approved = fairpost_ops::reconfiguration::read(change.as_ref()).unwrap();
+    let mut server = EpochsClient::new(upgrade.cluster.operator_channel(0).unwrap());
+    server.prepare_epoch(PrepareEpochRequest { change: approved.to_bytes() }).await.unwrap();
+    let refusal = ctl(["upgrade", "finish"]).cluster(&upgrade.cluster).expect(2).await;
+    assert!(refusal.contains("n1 reported a reconfiguration"), "{refusal}");
     old_ctl(&["change", "apply", &change]).expect(0).await;
     upgrade.cluster.trust = fairpost::trust::load(&upgrade.cluster.path().join("cluster.trust")).unwrap();
     for node in 0..4 {

@@ -55,22 +55,6 @@ async fn one_member_that_hears_no_leader_causes_no_election() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn earlier_versions_elect_leaders_with_new_ones() {
-    let cluster = Cluster::start(4, 1..=4).await;
-    cluster.propose("before").await;
-    let leader = cluster.leader(1, None).await.id;
-    for old in (1..=4).filter(|id| *id != leader).take(2) {
-        cluster.hub.faults.lock().first_release_nodes.insert(old);
-    }
-    cluster.hub.faults.lock().isolated.insert(leader);
-    let other = if leader == 1 { 2 } else { 1 };
-    cluster.leader(other, Some(leader)).await;
-    cluster.hub.faults.lock().isolated.remove(&leader);
-    cluster.replicate("after").await;
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_majority_gives_way() {
     let cluster = Cluster::start(4, 1..=4).await;
     cluster.replicate("before").await;

@@ -52,6 +52,8 @@ struct Liar {
 }
 
 impl Transport for Liar {
+    super::mocks::unreachable_for_other_calls!();
+
     async fn append_entries(&self, _: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
         let (_, request) = MessageHeader::split(request).unwrap();
         let request: AppendRequest = message::decode(request).unwrap();
@@ -139,6 +141,8 @@ async fn a_leader_is_not_deposed_by_a_term_out_of_reach_and_counts_no_entry_that
 struct SnapshotReceiver(Vote);
 
 impl Transport for SnapshotReceiver {
+    super::mocks::unreachable_for_other_calls!();
+
     async fn append_entries(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
         Err(Error::Unreachable("this mock accepts only snapshots".into()))
     }

@@ -18,6 +18,8 @@ use crate::consensus::types::{Entry, LogId, Vote};
 struct FixedResponder(Bytes);
 
 impl Transport for FixedResponder {
+    super::mocks::unreachable_for_other_calls!();
+
     async fn append_entries(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
         Ok(with_attachment(Bytes::new(), &self.0))
     }

@@ -345,8 +345,6 @@ pub(in crate::consensus) struct Faults {
     pub(in crate::consensus) false_terms: BTreeMap<u64, u64>,
     /// Nodes behind a slow link.
     pub(in crate::consensus) slow_links: BTreeMap<u64, SlowLink>,
-    /// Nodes that support only the RPCs of the first release.
-    pub(in crate::consensus) first_release_nodes: BTreeSet<u64>,
 }
 
 /// The speed of a slow link to a node.
@@ -416,10 +414,6 @@ impl Hub {
         self.pre_vote_counts.lock().get(&node).copied().unwrap_or_default()
     }
 
-    fn runs_first_release(&self, node: u64) -> bool {
-        self.faults.lock().first_release_nodes.contains(&node)
-    }
-
     /// Returns the next term that `node` claims, if it is one of [`Faults::false_terms`].
     fn next_false_term(&self, node: u64) -> Option<u64> {
         let mut faults = self.faults.lock();
@@ -481,16 +475,14 @@ impl Transport for HubTransport {
 
     async fn pre_vote(&self, to: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
         self.hub.pre_vote_counts.lock().entry(self.from).and_modify(|count| *count += 1).or_insert(1);
-        if self.hub.runs_first_release(to) {
-            return Err(Error::Unsupported);
-        }
         self.hub.connect(self.from, to)?.pre_vote(self.from, request).await.map_err(transport_error)
     }
 
+    async fn held(&self, to: u64, _: &Member) -> Result<Bytes, Error> {
+        Ok(self.hub.connect(self.from, to)?.held())
+    }
+
     async fn take_lead(&self, to: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
-        if self.hub.runs_first_release(to) {
-            return Err(Error::Unsupported);
-        }
         self.hub.connect(self.from, to)?.take_lead(self.from, request).await.map_err(transport_error)
     }
 
@@ -685,3 +677,21 @@ pub(in crate::consensus) async fn delete_all_data(folder: &Path) {
     drop(open(&folder.join("log"), LogStore::COLUMNS).await);
     std::fs::remove_dir_all(folder).unwrap();
 }
+
+/// Implements the calls that a mock [`Transport`] has no use for.
+macro_rules! unreachable_for_other_calls {
+    () => {
+        async fn pre_vote(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
+            Err(Error::Unreachable("this mock answers no pre-vote".into()))
+        }
+
+        async fn take_lead(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
+            Err(Error::Unreachable("this mock takes no leadership".into()))
+        }
+
+        async fn held(&self, _: u64, _: &Member) -> Result<Bytes, Error> {
+            Ok(Bytes::new())
+        }
+    };
+}
+pub(super) use unreachable_for_other_calls;

@@ -28,6 +28,8 @@ use crate::consensus::types::{Entry, LogId, Proposal, TypeConfig, Vote};
 struct ManualFollower(Arc<Mutex<Vec<oneshot::Sender<AppendResponse>>>>);
 
 impl Transport for ManualFollower {
+    super::mocks::unreachable_for_other_calls!();
+
     async fn append_entries(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
         let (sender, receiver) = oneshot::channel();
         self.0.lock().push(sender);
@@ -36,7 +38,7 @@ impl Transport for ManualFollower {
     }
 
     async fn vote(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
-        Err(Error::Unsupported)
+        Err(Error::Unreachable("this mock accepts only entries".into()))
     }
 
     async fn install_snapshot(
@@ -45,7 +47,7 @@ impl Transport for ManualFollower {
         _: &Member,
         _: BoxStream<'static, Bytes>,
     ) -> Result<Bytes, Error> {
-        Err(Error::Unsupported)
+        Err(Error::Unreachable("this mock accepts only entries".into()))
     }
 }
 
@@ -54,6 +56,8 @@ impl Transport for ManualFollower {
 struct EntriesOnlyFollower(Arc<watch::Sender<Option<LogId>>>);
 
 impl Transport for EntriesOnlyFollower {
+    super::mocks::unreachable_for_other_calls!();
+
     async fn append_entries(&self, _: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
         let request: AppendRequest = message::decode(MessageHeader::split(request).unwrap().1).unwrap();
         if request.entries.is_empty() {
@@ -64,7 +68,7 @@ impl Transport for EntriesOnlyFollower {
     }
 
     async fn vote(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
-        Err(Error::Unsupported)
+        Err(Error::Unreachable("this mock accepts only entries".into()))
     }
 
     async fn install_snapshot(
@@ -73,7 +77,7 @@ impl Transport for EntriesOnlyFollower {
         _: &Member,
         _: BoxStream<'static, Bytes>,
     ) -> Result<Bytes, Error> {
-        Err(Error::Unsupported)
+        Err(Error::Unreachable("this mock accepts only entries".into()))
     }
 }
 

@@ -62,7 +62,7 @@ async fn an_unfit_successor_changes_no_leader() {
     let (cluster, leader, term) = start_with_leader(4).await;
     let others: Vec<u64> = (1..=4).filter(|id| *id != leader).collect();
     cluster.handle(others[0]).decline_leadership(None);
-    cluster.hub.faults.lock().first_release_nodes.insert(others[1]);
+    cluster.hub.faults.lock().isolated.insert(others[1]);
     for other in &others[..2] {
         let declined = cluster.handle(leader).step_down(DECLINE_PERIOD, Some(*other)).await;
         assert!(matches!(declined, Err(LeaderTransferError::By(_))), "{declined:?}");
@@ -76,19 +76,6 @@ async fn an_unfit_successor_changes_no_leader() {
     assert_eq!(cluster.handle(leader).term(), term);
     // Without a named successor, the leader finds the only eligible one.
     assert_eq!(cluster.handle(leader).step_down(DECLINE_PERIOD, None).await, Ok(Some(others[2])));
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn earlier_versions_elect_another_leader() {
-    let cluster = Cluster::start(4, 1..=4).await;
-    cluster.replicate("before").await;
-    cluster.hub.faults.lock().first_release_nodes.extend(1..=4);
-    let leader = cluster.leader(1, None).await.id;
-    cluster.handle(leader).decline_leadership(None);
-    assert_eq!(cluster.handle(leader).clock_problem(), None, "giving way is no fault of the clock");
-    cluster.leader(leader, Some(leader)).await;
-    cluster.propose("after").await;
     cluster.stop().await;
 }
 

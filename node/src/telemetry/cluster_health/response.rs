@@ -32,7 +32,7 @@ pub struct StatusResponse {
     /// How far its clock is ahead of this machine's, in milliseconds, half the round trip assumed each way.
     pub clock_offset_millis: i64,
     pub round_trip: Duration,
-    /// `None` if its version reports none.
+    /// `None` until [`Self::with_conditions`] adds them.
     pub conditions: Option<NodeConditions>,
     /// How far it had applied the log one allowed skew ago, if it reports that.
     pub overdue_position: Option<LogPosition>,

@@ -438,3 +438,45 @@ fn forget_evicts_the_oldest_tally_beyond_the_limit() {
     engine.forget();
     assert!(!engine.is_held(1) && engine.is_held(2));
 }
+
+/// A release below level 4 has rejected two planted receipts, and recorded a withdrawal in the same entry. Each member
+/// then replays that entry by today's rules, which put a receipt in the place of the leaf that it has voted for.
+fn replay_planted_receipts(has_token: bool, disabled_rule: Option<DisabledSafetyRule>) -> Option<Verdict> {
+    let inputs = RunInputs::new(FEW_EXCHANGES);
+    let mut run = Run::new(&inputs, Faults { byzantine: true, fork: true, disabled_rule }, 1);
+    run.members.iter_mut().for_each(|member| member.clock_offset = 0);
+    // Member 1 begins on the second branch, which stands for today's rules.
+    run.switch_branch(1);
+    let entry = [(1, Verdict::Released), (2, Verdict::Released), (1, Verdict::Withdrawn)]
+        .map(|key| Command::from(inputs.commands[&key].clone()));
+    run.append(Some(0), &entry[2..]);
+    run.append(Some(1), &entry);
+    (0..BYZANTINE).for_each(|member| run.apply_and_vote(member));
+    if has_token {
+        run.deliver_all();
+        run.ask_all_for_shares();
+    }
+
+    (0..BYZANTINE).for_each(|member| run.switch_branch(member));
+    for _ in 0..2 {
+        run.broadcast_byzantine_votes();
+        run.vote_all();
+        run.ask_all_for_shares();
+        run.clock += 10_000;
+        run.try_open_round(1, 1, &[0, 1, BYZANTINE], 0.0);
+    }
+    run.check();
+    run.token(&inputs.exchanges[0])
+}
+
+#[test]
+fn a_replay_by_newer_rules_brings_no_second_token() {
+    assert_eq!(replay_planted_receipts(true, None), Some(Verdict::Withdrawn));
+    replay_planted_receipts(false, None);
+}
+
+#[test]
+#[should_panic(expected = "voted twice")]
+fn forgotten_votes_would_let_a_replay_vote_twice() {
+    replay_planted_receipts(false, Some(DisabledSafetyRule::Votes));
+}

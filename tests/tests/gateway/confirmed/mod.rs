@@ -65,8 +65,7 @@ async fn accepted_in_chromium(providers: &Providers) {
     ] {
         assert!(pdf_text.contains(part), "{part}: {pdf_text}");
     }
-    let released =
-        Release::from_commit(fairpost_tests::release::BEFORE_CONFIRMATIONS).unwrap().program("fairpost");
+    let released = Release::from_commit(fairpost_tests::release::LATEST).unwrap().program("fairpost");
     let arguments = ["verify", "--cluster", &providers.path("first/cluster.trust")];
     let verified = fairpost_tests::run(released.to_str().unwrap(), arguments, &certificate).await.unwrap();
     assert_eq!(verified.code, Some(0), "{verified:?}");
