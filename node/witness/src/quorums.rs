@@ -40,7 +40,19 @@ impl ImportedLists {
 
     /// Counts a member's list, which covers the exchanges created after `since`. Once enough lists complete the import,
     /// returns the creation time after which the import covers all exchanges.
-    pub fn add(&mut self, lister: Lister, since: Timestamp) -> Option<Timestamp> {
+    ///
+    /// An exchange with a [blank](crate::epoch::import::Finding::is_blank) state is not stored, so that time stands
+    /// for its own. It is therefore no earlier than `latest_blank_since`, the latest `since` of such a state.
+    pub fn add(
+        &mut self,
+        lister: Lister,
+        since: Timestamp,
+        latest_blank_since: Timestamp,
+    ) -> Option<Timestamp> {
+        Some(self.merge(lister, since)?.max(latest_blank_since))
+    }
+
+    fn merge(&mut self, lister: Lister, since: Timestamp) -> Option<Timestamp> {
         match lister {
             Lister::Old(member) => {
                 self.since_by_old_member.insert(member, since);

@@ -164,7 +164,9 @@ impl StateImporter {
         }
         loop {
             let (lister, complete_since) = lists.next().await?;
-            if let Some(complete_since) = imported_lists.add(lister, complete_since) {
+            if let Some(complete_since) =
+                imported_lists.add(lister, complete_since, *self.latest_blank_since.lock())
+            {
                 return Some(complete_since);
             }
         }

@@ -58,6 +58,8 @@ pub struct StateImporter {
     pub(super) completion: OnceLock<(Timestamp, u64)>,
     /// The exchanges without any inherited state, each with its [`PreviousEpochMailState::since`].
     blank_exchanges: Mutex<LruCache<ExchangeId, Timestamp>>,
+    /// The latest of those times, including the evicted ones.
+    pub(super) latest_blank_since: Mutex<Timestamp>,
     import_locks: KeyedLock<ExchangeId>,
     import_slots: Arc<Semaphore>,
 }
@@ -95,6 +97,7 @@ impl StateImporter {
             store,
             history,
             blank_exchanges: Mutex::new(LruCache::new(BLANK_CACHE_CAPACITY)),
+            latest_blank_since: Mutex::new(Timestamp::EPOCH),
             import_locks: KeyedLock::default(),
             import_slots: Arc::new(Semaphore::new(MAX_CONCURRENT_IMPORTS)),
         })))
@@ -139,6 +142,8 @@ impl StateImporter {
         };
         let PreviousEpochMailState { since: complete_since, is_blocked, certificate, .. } = &state;
         if has_nothing_to_store {
+            let mut latest_blank_since = self.latest_blank_since.lock();
+            *latest_blank_since = *complete_since.max(&latest_blank_since);
             self.blank_exchanges.lock().insert(exchange, *complete_since);
             return Ok(());
         }

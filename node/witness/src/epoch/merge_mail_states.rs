@@ -69,11 +69,16 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
         closings.iter().zip(0..).filter_map(|(closing, index)| Some((closing.certified?, index)));
     let mut receipt_times: Vec<Timestamp> = closings.iter().filter_map(|closing| closing.receipt).collect();
     receipt_times.sort_unstable();
+    let is_blocked = closings.iter().filter(|closing| closing.is_blocked).count() > max_faults;
+    // One honest member may forbid a verdict by `is_blocked`, and another by `since`. Those reports must add up.
+    let unknown_until = |closing: &ReportedMailState| {
+        if closing.is_blocked && !is_blocked { Timestamp::MAX } else { closing.since }
+    };
     MergedMailState {
         highest: certificate_ranks.max().map(|(_, index)| index),
         receipt: receipt_times.get(max_faults).copied(),
-        is_blocked: closings.iter().filter(|closing| closing.is_blocked).count() > max_faults,
-        since: since(closings.iter().map(|closing| closing.since).collect(), max_faults),
+        is_blocked,
+        since: since(closings.iter().map(unknown_until).collect(), max_faults),
     }
 }
 
@@ -119,6 +124,14 @@ mod tests {
             ReportedMailState { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
         let merged = combine(&[honest, byzantine, EMPTY], 1);
         assert_eq!((merged.receipt, merged.is_blocked, merged.since), (Some(after(5)), true, after(7)));
+    }
+
+    #[test]
+    fn a_block_and_an_unknown_past_add_up() {
+        let (blocked, unaware) =
+            (ReportedMailState { is_blocked: true, ..EMPTY }, ReportedMailState { since: after(7), ..EMPTY });
+        assert_eq!(combine(&[blocked, unaware, EMPTY], 1).since, after(7));
+        assert_eq!(combine(&[EMPTY, unaware, EMPTY], 1).since, Timestamp::EPOCH);
     }
 
     #[test]

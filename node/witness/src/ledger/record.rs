@@ -246,7 +246,7 @@ impl AppliedEntryRecord {
     }
 }
 
-/// Writes nothing unless the level was raised, so that earlier versions can read the record until then.
+/// Writes nothing unless the level was raised: the record is stored and hashed in that form.
 fn write_raised_level(writer: &mut Writer, raised_level: Option<FeatureLevel>) {
     if let Some(level) = raised_level {
         writer.uint(u64::from(level.get()));

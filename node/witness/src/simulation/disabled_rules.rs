@@ -66,6 +66,8 @@ pub enum DisabledSafetyRule {
     ClaimQuorum,
     /// The migration does not freeze a member that has written its claims.
     MigrationFreeze,
+    /// A complete import forgets that some members did not know a blank mail's past.
+    BlankSince,
     /// One list less completes an import.
     ListQuorum,
     /// One confirmation less acknowledges a revocation.

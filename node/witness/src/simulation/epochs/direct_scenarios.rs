@@ -21,14 +21,14 @@ fn assert_detected(rule: DisabledSafetyRule, violation: &str, script: fn(&mut Cl
 
 impl<'f> Cluster<'f> {
     /// Starts the first epoch, and returns a mail of it.
-    fn start_first_epoch(&mut self) -> &'f Mail {
+    pub(super) fn start_first_epoch(&mut self) -> &'f Mail {
         self.clock = 10_000;
         self.start_epoch(false, Vec::new());
         &self.fixture.mails[0]
     }
 
     /// Members 0 and 1 of the newest epoch take part, and member 2 hears nothing.
-    fn force_pair(&mut self, mail: &Mail, verdict: Verdict, milestone: Milestone) {
+    pub(super) fn force_pair(&mut self, mail: &Mail, verdict: Verdict, milestone: Milestone) {
         self.sign_command(self.newest(), mail, verdict);
         self.force_direct_round((self.newest(), 0), mail, &mail.reissued_commands[&verdict], milestone);
     }

@@ -253,6 +253,8 @@ impl Cluster<'_> {
             let is_unreadable = record.is_none() && self.history(seat).has(&mail.id);
             return member.engine.imported_closing(&mail.id, record, imported_state, is_unreadable).unwrap();
         }
+        let imported_state =
+            imported_state.or(self.unknown_past_until(seat).map(PreviousEpochMailState::nothing));
         let closing = member.engine.closing(&mail.id, record, imported_state).unwrap()?;
         let needs_evidence = member.storage.held(&mail.id).unwrap().is_some()
             && self.now().plus(Span::from_seconds(10)) < mail.created.plus(RETENTION);
@@ -328,6 +330,11 @@ impl Cluster<'_> {
         true
     }
 
+    /// What a member reports in place of an import that it can no longer make.
+    fn unknown_past_until(&self, seat: Seat) -> Option<Timestamp> {
+        self.member(seat).storage.tenure().boundary().filter(|_| seat.0 == self.oldest_epoch)
+    }
+
     pub(super) fn completion(&self, seat: Seat) -> Option<Timestamp> {
         self.member(seat)
             .storage
@@ -343,8 +350,8 @@ impl Cluster<'_> {
         let mut lists =
             ImportedLists::new(self.plan[seat.0 - 1].trust.view(), self.plan[seat.0].trust.view());
         if self.is_disabled(DisabledSafetyRule::ListQuorum) {
-            lists.add(Lister::Old(BYZANTINE + 1), Timestamp::EPOCH);
-            lists.add(Lister::Peer(BYZANTINE + 1), Timestamp::EPOCH);
+            lists.add(Lister::Old(BYZANTINE + 1), Timestamp::EPOCH, Timestamp::EPOCH);
+            lists.add(Lister::Peer(BYZANTINE + 1), Timestamp::EPOCH, Timestamp::EPOCH);
         }
         for &other in queried_members {
             while other == BYZANTINE && self.random.gen_bool(0.3) {
@@ -357,7 +364,11 @@ impl Cluster<'_> {
                 _ => self.import_list(seat, other, queried_members, is_relayed),
             };
             let lister = if is_relayed { Lister::Peer(other) } else { Lister::Old(other) };
-            if let Some(since) = since.and_then(|since| lists.add(lister, since)) {
+            let blank_since = self.member(seat).storage.state().blank.borrow().values().copied().max();
+            let blank_since = blank_since.filter(|_| !self.is_disabled(DisabledSafetyRule::BlankSince));
+            if let Some(since) =
+                since.and_then(|since| lists.add(lister, since, blank_since.unwrap_or(Timestamp::EPOCH)))
+            {
                 return self.member(seat).storage.disk(|disk| disk.epoch.completion = Some(since));
             }
         }
@@ -372,7 +383,8 @@ impl Cluster<'_> {
     ) -> Option<Timestamp> {
         let lister = (seat.0 - usize::from(!is_relayed), other);
         let storage = self.member(lister).storage.clone();
-        let since = self.completion(lister).filter(|_| is_relayed || storage.tenure().is_freeze_synced())?;
+        let since = self.completion(lister).or(self.unknown_past_until(lister).filter(|_| !is_relayed));
+        let since = since.filter(|_| is_relayed || storage.tenure().is_freeze_synced())?;
         for mail in &self.fixture.mails {
             let is_own = storage.held(&mail.id).unwrap().is_some()
                 || storage.voted_round(&mail.id).unwrap().is_some()

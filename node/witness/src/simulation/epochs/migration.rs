@@ -8,12 +8,13 @@ use std::collections::BTreeSet;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use rand::Rng as _;
 
-use super::fixture::CREATION_TIMES;
-use super::{Cluster, HONEST};
+use super::fixture::{CREATION_TIMES, Fixture};
+use super::{Cluster, HONEST, play_script};
 use crate::epoch::claims::KeptMails;
 use crate::signing::engine::Storage as _;
 use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::simulation::BYZANTINE;
+use crate::simulation::direct::Milestone;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::testing::after;
 
@@ -111,4 +112,44 @@ impl Cluster<'_> {
             }
         }
     }
+}
+
+/// The owners give the first epoch up, although it has a token that no history has. Member 0 has converted a quorum's
+/// claims, and the others have too few. After the next change, the mail's sender withdraws it.
+fn withdraw_after_giving_up(cluster: &mut Cluster<'_>) {
+    let mail = cluster.start_first_epoch();
+    cluster.force_pair(mail, Verdict::Released, Milestone::Token);
+    for epoch in [0, 1] {
+        cluster.reconfigure(false, 0);
+        cluster.clock += 120_000;
+        HONEST.into_iter().for_each(|member| cluster.run(epoch).answer_rollback_check(member));
+        cluster.pass_on_revocations(epoch, &HONEST);
+        cluster.oldest_epoch = 1;
+    }
+    let blocked =
+        PreviousEpochMailState { is_blocked: true, ..PreviousEpochMailState::nothing(Timestamp::EPOCH) };
+    cluster.member((1, 0)).storage.disk(|disk| {
+        disk.epoch.inherited.insert(mail.id, blocked);
+        disk.epoch.completion = Some(Timestamp::EPOCH);
+    });
+    for member in HONEST {
+        cluster.run(2).answer_rollback_check(member);
+        cluster.backfill((2, member), &[0, 1, BYZANTINE], false);
+        assert!(cluster.completion((2, member)).is_some(), "the import completes");
+    }
+    cluster.force_pair(mail, Verdict::Withdrawn, Milestone::Token);
+    cluster.verdict(mail);
+}
+
+#[test]
+fn a_given_up_hand_over_brings_no_second_verdict() {
+    let fixture = Fixture::new(0);
+    let failures = |rule| {
+        Vec::from_iter(
+            (1..20).filter_map(|seed| play_script(&fixture, rule, seed, withdraw_after_giving_up).err()),
+        )
+    };
+    assert_eq!(failures(None), [""; 0]);
+    let without_rule = failures(Some(DisabledSafetyRule::BlankSince));
+    assert!(without_rule.iter().any(|failure| failure.contains("two verdicts")), "{without_rule:?}");
 }
