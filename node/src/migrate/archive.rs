@@ -1,30 +1,30 @@
-//! Imports an archive of version 0.1.0-2 into the history. The archive stays until its directory's epoch retires.
+//! Imports an archive of version 0.1.0-2 into the history. The archive stays until its directory's epoch retires,
+//! which waits for the import, or for the other members' copies.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use tracing::{error, info};
 
-use super::{Epoch, file_error};
+use super::{Epoch, file_error, remove};
 use crate::history_replication::{HistoryReplicator, completeness};
 use crate::keys::atomic_file;
 use crate::server::Error;
-use crate::store::{self, EpochImportStatus, LegacyArchive, MemoryBudget, damage};
+use crate::store::{EpochImportStatus, LegacyArchive, MemoryBudget};
 
 /// Lists the epochs and log sizes that the archive had when it was imported.
 const IMPORTED_MARKER: &str = "archive-imported";
 const BATCH_SIZE: usize = 1024;
 
-pub(super) fn import(epoch: &Epoch, history: &HistoryReplicator, memory: &MemoryBudget) -> Result<(), Error> {
-    let path = LegacyArchive::path(&epoch.config.data);
-    match import_records(epoch, history, memory) {
-        Err(Error::Store(problem @ store::Error::Corrupt { .. })) => {
-            error!(%problem, "cannot import an archive of earlier epochs: the other members will supply its records");
-            history.record_if_corrupt(&problem);
-            // It may have the last copy of a proof, so it must not be deleted when this epoch retires.
-            damage::set_aside(&path, history.data_directory(), "archive")?;
-            Ok(())
-        }
-        result => result,
+/// Whether this data directory has an archive that may hold the last copy of a proof.
+pub(crate) fn is_awaiting_import(data: &Path) -> bool {
+    LegacyArchive::path(data).exists() && !data.join(IMPORTED_MARKER).exists()
+}
+
+/// A failure stops no server, and the next start tries again.
+pub(super) fn import(epoch: &Epoch, history: &HistoryReplicator, memory: &MemoryBudget) {
+    if let Err(problem) = import_records(epoch, history, memory) {
+        error!(%problem, "cannot import an archive of earlier epochs: the other members will supply its records");
     }
 }
 
@@ -40,6 +40,7 @@ fn import_records(epoch: &Epoch, history: &HistoryReplicator, memory: &MemoryBud
     if std::fs::read(&marker_path).is_ok_and(|stored| stored == marker) && log_sizes.iter().all(is_stored) {
         return Ok(());
     }
+    remove(&marker_path)?;
     let (store, mut next_cursor) = (history.store_or_create()?, Some(Vec::new()));
     while let Some(cursor) = next_cursor {
         let (records, next) = archive.records(&cursor, BATCH_SIZE)?;

@@ -21,7 +21,7 @@ use crate::history_replication::HistoryReplicator;
 use crate::host::clock;
 use crate::keys::atomic_file;
 use crate::reconfiguration::boundary::Boundary;
-use crate::reconfiguration::epoch_files::ClusterSignedConfig;
+use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
 use crate::reconfiguration::revocations::list_file;
 use crate::server::Error;
 use crate::signing::persistent_state::PreviousEpochMailState;
@@ -41,20 +41,26 @@ pub(super) fn began_by_claims(signed_config: &ClusterSignedConfig) -> bool {
 }
 
 /// Whether the epoch decides nothing any more, and a quorum had the tokens of its mails, or its owner has given it up.
-pub(super) fn is_settled(epoch: &Epoch) -> bool {
-    epoch.files.is_settled() || epoch.files.is_retired()
+pub(super) fn is_settled(files: &EpochFilePaths) -> bool {
+    files.is_settled() || files.is_retired()
+}
+
+/// Whether the owner has retired the previous epoch, or all its mails are past their deadlines.
+pub(super) fn is_previous_given_up(epoch: &Epoch, signed_config: &ClusterSignedConfig) -> bool {
+    epoch.files.is_before_retired() || signed_config.last_deadline_before() < clock::now()
 }
 
 /// Version 0.1.0-2 kept no list of inherited revocations: the old members submitted them during the hand-over.
-pub(super) fn await_revocations(epoch: &Epoch, previous: Option<&Epoch>) -> Result<(), Error> {
+pub(super) fn await_revocations(epoch: &Epoch) -> Result<(), Error> {
     let Some(signed_config) = epoch.files.signed_config(&epoch.trust)?.filter(began_by_claims) else {
         return Ok(());
     };
-    let is_given_up = epoch.files.is_before_retired() || signed_config.last_deadline_before() < clock::now();
-    let is_unfinished =
-        previous.map_or_else(|| claims_paths(epoch).is_empty(), |previous| !is_settled(previous));
+    let is_unfinished = epoch
+        .previous_files
+        .as_ref()
+        .map_or_else(|| claims_paths(epoch).is_empty(), |previous| !is_settled(previous));
     if is_unfinished
-        && !is_given_up
+        && !is_previous_given_up(epoch, &signed_config)
         && !epoch.files.is_retired()
         && !list_file::path(&epoch.config.data).exists()
     {
@@ -65,7 +71,6 @@ pub(super) fn await_revocations(epoch: &Epoch, previous: Option<&Epoch>) -> Resu
 
 pub(super) async fn convert(
     epoch: &Epoch,
-    previous: Option<&Epoch>,
     history: &HistoryReplicator,
     memory: &MemoryBudget,
 ) -> Result<(), Error> {
@@ -75,8 +80,8 @@ pub(super) async fn convert(
     if paths.is_empty() || !damage::exists(&witness_path)? {
         return Ok(());
     }
-    let is_finished =
-        epoch.files.is_before_retired() || previous.is_none_or(is_settled) && !damage::exists(&marker)?;
+    let is_finished = epoch.files.is_before_retired()
+        || epoch.previous_files.as_ref().is_none_or(is_settled) && !damage::exists(&marker)?;
     if !is_finished {
         atomic_file::write(&marker, b"").map_err(|error| file_error(&marker, &error))?;
     }

@@ -48,6 +48,8 @@ use crate::store::{
     damage,
 };
 
+pub(crate) use archive::is_awaiting_import as has_unimported_archive;
+
 /// This member's own claims.
 const OWN_CLAIMS: &str = "claims";
 
@@ -60,16 +62,28 @@ struct Epoch {
     /// `None` if no engine has run here yet, or the file that records it is damaged.
     format: Option<u32>,
     directory: Option<DataDir>,
+    /// Those of the previous epoch, if it was on this disk.
+    previous_files: Option<EpochFilePaths>,
 }
 
 impl Epoch {
     /// Locks the directory, so that no running server's files are changed.
     fn open(config: Config, known_trust: Option<&Trust>) -> Result<Self, Error> {
         let trust = at_own_epoch(&config.data, load_trust(&config, known_trust)?)?;
-        let format = DataDir::format(&config.data).ok().flatten();
+        let format = match DataDir::format(&config.data) {
+            Err(error @ store::Error::Format { .. }) => return Err(error.into()),
+            format => format.ok().flatten(),
+        };
         let owner = MemberAndClusterId { node: config.name.clone(), cluster: trust.cluster() };
         let directory = format.map(|_| DataDir::open(&config.data, &owner)).transpose()?;
-        Ok(Self { files: EpochFilePaths::new(&config.data), config, trust, format, directory })
+        Ok(Self {
+            files: EpochFilePaths::new(&config.data),
+            config,
+            trust,
+            format,
+            directory,
+            previous_files: None,
+        })
     }
 
     fn view(&self) -> &View {
@@ -131,17 +145,27 @@ impl Migration {
         }
         let mut epochs = Vec::<Epoch>::new();
         for config in configs.into_iter().rev() {
-            match Epoch::open(config, epochs.first().map(|newest| &newest.trust)) {
-                Ok(epoch) => epochs.push(epoch),
+            let files = EpochFilePaths::new(&config.data);
+            let epoch = match Epoch::open(config, epochs.first().map(|newest| &newest.trust)) {
+                Ok(epoch) => Some(epoch),
                 Err(error @ Error::Store(store::Error::InUse { .. })) => return Err(error),
                 Err(error) if epochs.is_empty() => return Err(error),
                 // Damage to a past epoch stops nothing else. With claims, its engine refuses to start.
-                Err(error) => warn!(%error, "cannot migrate a previous epoch"),
+                Err(error) => {
+                    warn!(%error, "cannot migrate a previous epoch");
+                    None
+                }
+            };
+            if let Some(next) = epochs.last_mut()
+                && epoch.as_ref().is_none_or(|epoch| epoch.view().epoch() + 1 == next.view().epoch())
+            {
+                next.previous_files.get_or_insert(files);
             }
+            epochs.extend(epoch);
         }
         let newest = epochs.iter().find(|epoch| epoch.format.is_some());
         let is_below_level_5 = newest.is_some_and(Epoch::is_below_level_5);
-        epochs.iter().try_for_each(refusals::check_hand_over)?;
+        epochs.iter().try_for_each(|epoch| refusals::check_hand_over(epoch, &config.data))?;
         if let Some(newest) = epochs.first().filter(|_| is_below_level_5) {
             refusals::check_members(newest.view(), &config.name).await?;
         }
@@ -150,11 +174,16 @@ impl Migration {
     }
 
     pub(crate) async fn run(self, history: &HistoryReplicator, memory: &MemoryBudget) -> Result<(), Error> {
-        let previous_of =
-            |epoch: &Epoch| self.epochs.iter().find(|other| other.view().epoch() + 1 == epoch.view().epoch());
+        let tolerate_in_past_epoch = |epoch: &Epoch, result: Result<(), Error>| match result {
+            Err(error) if self.epochs.last().is_some_and(|newest| !std::ptr::eq(newest, epoch)) => {
+                warn!(%error, epoch = epoch.view().epoch(), "cannot migrate a previous epoch");
+                Ok(())
+            }
+            result => result,
+        };
         for epoch in self.epochs.iter().filter(|_| self.is_below_level_5) {
-            epoch.set_aside_log_in_reset(memory)?;
-            claims::await_revocations(epoch, previous_of(epoch))?;
+            tolerate_in_past_epoch(epoch, epoch.set_aside_log_in_reset(memory).map_err(Error::from))?;
+            claims::await_revocations(epoch)?;
         }
         if self.is_below_level_5 || self.epochs.iter().any(|epoch| has_claims(&epoch.config)) {
             // The newest comes first, because no version starts without that one.
@@ -165,7 +194,7 @@ impl Migration {
         }
         for epoch in &self.epochs {
             epoch.freeze_if_claimed()?;
-            archive::import(epoch, history, memory)?;
+            archive::import(epoch, history, memory);
             // `node retire` of version 0.1.0-2 has destroyed the share, and kept no record of that.
             if epoch.files.is_retired()
                 && !credential::is(&epoch.config.share)
@@ -175,7 +204,7 @@ impl Migration {
             }
         }
         for epoch in &self.epochs {
-            claims::convert(epoch, previous_of(epoch), history, memory).await?;
+            tolerate_in_past_epoch(epoch, claims::convert(epoch, history, memory).await)?;
         }
         Ok(())
     }

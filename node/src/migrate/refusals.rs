@@ -1,5 +1,6 @@
 //! The two states in which the migration changes nothing. Safety rests on neither check.
 
+use std::path::Path;
 use std::time::Duration;
 
 use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer};
@@ -11,8 +12,10 @@ use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::{Epoch, claims};
+use crate::reconfiguration::epoch_files::ClusterSignedConfig;
+use crate::reconfiguration::revocations::list_file;
 use crate::server::Error;
-use crate::store::FORMAT_MIGRATED;
+use crate::store::{FORMAT_MIGRATED, PastEpochStore};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -37,20 +40,39 @@ async fn reported_level(member: &Member) -> Option<u32> {
     Some(ClusterClient::new(channel).get_node(GetNodeRequest {}).await.ok()?.into_inner().level)
 }
 
-/// Refuses if `epoch` has not settled its claims, and the members that continue are no quorum of the next one.
+/// Refuses during an unsettled hand-over by claims, from or to `epoch`, that has added more than `f` members.
 ///
-/// A newcomer cannot tell whether the old epoch has settled, so it blocks the claimed mails. Once the old epoch is
-/// frozen, only a quorum of the other members could decide those.
-pub(super) fn check_hand_over(epoch: &Epoch) -> Result<(), Error> {
-    if epoch.format == Some(FORMAT_MIGRATED) || claims::is_settled(epoch) {
+/// A newcomer converts the claims, and so blocks the claimed mails. More than `f` of them make the others do that too,
+/// and the frozen old epoch can no longer decide those mails. `data` is the member's first data directory.
+pub(super) fn check_hand_over(epoch: &Epoch, data: &Path) -> Result<(), Error> {
+    if epoch.format == Some(FORMAT_MIGRATED) || claims::is_settled(&epoch.files) {
         return Ok(());
     }
-    let Ok(Some(next)) = epoch.files.next(&epoch.trust) else { return Ok(()) };
-    let next_view = next.trust.view();
-    let continuing =
-        next_view.members().iter().filter(|member| epoch.view().member_by_key(member.key_id()).is_some());
-    if claims::began_by_claims(&next) && continuing.count() < next_view.quorum().q() {
-        return Err(Error::UnsettledHandOver { epoch: epoch.view().epoch() });
+    let number = epoch.view().epoch();
+    if epoch.files.next(&epoch.trust).ok().flatten().is_some_and(|next| adds_too_many(&next)) {
+        return Err(Error::UnsettledHandOver { epoch: number });
+    }
+    let Some(previous) = number.checked_sub(1).filter(|_| epoch.previous_files.is_none()) else {
+        return Ok(());
+    };
+    let is_at_risk =
+        |own: ClusterSignedConfig| adds_too_many(&own) && !claims::is_previous_given_up(epoch, &own);
+    // A newcomer learns from an erased key share that the old epoch has settled. Versions without the list of
+    // revocations did not record that reliably, so there only the old members refuse.
+    let records_erasures = list_file::path(&epoch.config.data).exists() || epoch.files.awaits_revocations();
+    if records_erasures
+        && epoch.files.signed_config(&epoch.trust).ok().flatten().is_some_and(is_at_risk)
+        && PastEpochStore::knows_erased_share(data, previous) == Ok(false)
+    {
+        return Err(Error::UnsettledHandOver { epoch: previous });
     }
     Ok(())
+}
+
+fn adds_too_many(signed_config: &ClusterSignedConfig) -> bool {
+    let view = signed_config.trust.view();
+    let previous_view = view.epoch().checked_sub(1).and_then(|epoch| signed_config.trust.view_of(epoch));
+    let is_new =
+        |member: &&Member| previous_view.is_some_and(|old| old.member_by_key(member.key_id()).is_none());
+    claims::began_by_claims(signed_config) && view.members().iter().filter(is_new).count() > view.quorum().f()
 }

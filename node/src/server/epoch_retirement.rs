@@ -21,6 +21,7 @@ use super::Error;
 use super::supervisor::{EpochState, SupervisedEpoch, Supervisor};
 use crate::config::{Config, credential};
 use crate::keys::{KeyShareFile, KeyShareProvider as _};
+use crate::migrate;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::{
     directory_layout, gradual_file_deletion, key_resharing_state_files, revocations,
@@ -37,7 +38,9 @@ impl Supervisor {
         if epoch >= newest.epoch() {
             return Ok(());
         }
-        if !history.may_retire(epoch) || !is_handed_over(oldest, next)? {
+        let needs_archive = migrate::has_unimported_archive(&oldest.config.data)
+            && !history.missing_epochs(newest.epoch()).is_empty();
+        if !history.may_retire(epoch) || needs_archive || !is_handed_over(oldest, next)? {
             return Ok(());
         }
         self.stop_engine(key, EpochState::Retired).await;

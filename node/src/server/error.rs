@@ -68,10 +68,10 @@ pub enum Error {
     )]
     EarlierServers { members: String },
     #[error(
-        "nothing was changed: epoch {epoch} has not finished its hand-over to mostly new members, and some of its \
-         mails would stay undecided for ever. Run its servers with their previous version until \
-         `fairpostctl health` says fine, and upgrade then. If they are lost, give those mails up: \
-         `fairpostctl node retire --epoch {epoch} --force`"
+        "nothing was changed: epoch {epoch} has not finished its hand-over to the members that were added, and some of \
+         its mails would stay undecided for ever. Run the old and the new members with their previous version until \
+         `fairpostctl health` says fine, and upgrade then. If the old ones are gone, give those mails up on each \
+         member: `fairpostctl node retire --config FILE --epoch {epoch} --force`"
     )]
     UnsettledHandOver { epoch: u32 },
     #[error("consensus: {0}")]
