@@ -13,7 +13,7 @@ use std::sync::Arc;
 use fairpost_api::v1::PendingChange;
 use fairpost_proto::armor;
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::config_change::{self, ApprovedChange};
+use fairpost_proto::config_change::{self, ApprovedChange, Change};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::key_ceremony::{
     Action, MemberSecrets, NewShares, Resharing, ResharingTranscript, TranscriptError,
@@ -34,6 +34,11 @@ use crate::keys::{
     self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, Passphrase, atomic_file, read_passphrase,
 };
 
+/// What to do when a recovery would continue an epoch that has a successor.
+pub const STALE_SHARES_ADVICE: &str = "A recovery needs key shares of the newest epoch that has begun. If too few are \
+    left, create a new cluster, and keep the backup for its proofs: \
+    docs/operating/recovery.md#only-stale-share-backups-are-left";
+
 /// Why a server can't join.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -48,6 +53,10 @@ pub enum Error {
          the same file"
     )]
     OtherChange,
+    #[error(
+        "this recovery continues epoch {epoch}, but the trust file has a later one. {STALE_SHARES_ADVICE}"
+    )]
+    StaleRecovery { epoch: u32 },
     #[error(transparent)]
     NotAgreed(#[from] config_change::Error),
     #[error("{name} is not a member after this reconfiguration")]
@@ -135,13 +144,17 @@ pub fn due(config: &Config) -> Result<JoinStage, Error> {
     }
     let trust = read_trust(trust_path)?;
     approved_change.agreed(&trust).map_err(|error| change_error(error.to_string()))?;
-    let change = approved_change.change();
-    if change.loss().is_some() && trust.at(change.epoch()).is_some_and(|next| !change.leads_to(&next)) {
-        let problem = "this recovery continues an earlier epoch than this server's last: propose it again with the \
-                       newest trust file";
-        return Err(change_error(problem.into()));
-    }
+    check_not_stale(approved_change.change(), &trust)?;
     Ok(JoinStage::Epoch(trust, approved_change))
+}
+
+/// Fails if `change` is a recovery of an epoch that has another successor in `trust`.
+pub fn check_not_stale(change: &Change, trust: &Trust) -> Result<(), Error> {
+    let has_other_successor = trust.at(change.epoch()).is_some_and(|next| !change.leads_to(&next));
+    if change.loss().is_some() && has_other_successor {
+        return Err(Error::StaleRecovery { epoch: change.epoch() - 1 });
+    }
+    Ok(())
 }
 
 /// The digest of the reconfiguration that starts, or started, the epoch with this configuration.
@@ -173,6 +186,7 @@ pub fn take_change(
     approved_change: &ApprovedChange,
 ) -> Result<(), Error> {
     let change = approved_change.agreed(trust)?;
+    check_not_stale(change, trust)?;
     let key = fairpost_proto::cert_chain::key_id(&identity.verifying_key());
     if !change.next().members().iter().any(|member| member.key_id() == key) {
         return Err(Error::NotMember { name: config.name.clone() });

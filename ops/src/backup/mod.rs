@@ -33,6 +33,7 @@
 mod checked_json;
 mod contents;
 mod download;
+mod epoch_alignment;
 pub(crate) mod false_erasures;
 mod gaps;
 mod import;
@@ -59,11 +60,11 @@ mod verify;
 use std::io;
 use std::path::PathBuf;
 
+use fairpost_node::reconfiguration::joining::STALE_SHARES_ADVICE;
 use fairpost_node::store;
 use fairpost_proto::evidence_log;
 use fairpost_proto::ids::{ClusterId, ExchangeId};
 
-use crate::reconfiguration::STALE_SHARES_ADVICE;
 use crate::{evidence, settings};
 
 pub use download::DownloadedFile;

@@ -10,17 +10,14 @@ use std::path::{Path, PathBuf};
 
 use fairpost_node::config::Config;
 use fairpost_node::history_replication::completeness;
-use fairpost_node::reconfiguration::directory_layout::later_epochs;
-use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_node::store::{DataDir, EpochImportStatus, MemberAndClusterId, MemoryBudget, PastEpochStore};
-use fairpost_proto::cluster_config::View;
 use fairpost_proto::trust::Trust;
 
 use super::contents::{Contents, SignatureCheck};
+use super::epoch_alignment::EpochAlignment;
 use super::import::Import;
-use super::mail_outcomes_file::is_verdict_file;
 use super::revocations::REVOCATIONS_FILE;
-use super::segments::{TRUST_FILE, evidence_files, file_name, parse_file_name};
+use super::segments::TRUST_FILE;
 use super::subdirectories::{is_post_rollback_directory, unmerged_backups, with_nested_backups};
 use super::{DAMAGED, Error, OldData, revocations, verify};
 use crate::evidence::{IncompleteEpoch, Progress};
@@ -114,14 +111,14 @@ pub fn restore_intact(
     let first_config = Config::load_from_outside(config).map_err(settings::Error::from)?;
     let newest_config = local_servers::newest_paths(config)?;
     let folders = with_nested_backups(folder);
-    let EpochAlignment { trust: backup_trust, epoch, is_joining } =
-        EpochAlignment::of(&newest_config, &folders, data)?;
+    let alignment = EpochAlignment::of(&newest_config, &folders)?;
+    let backup_trust = &alignment.backup_trust;
     // Verification fills the first half of the progress bar.
     let report_verification =
         |_: &str, done: u64, total: u64| progress("restoring the backup", done / 2, total);
     let backups = folders
         .iter()
-        .map(|folder| Contents::read(folder, &backup_trust, SignatureCheck::All, &report_verification));
+        .map(|folder| Contents::read(folder, backup_trust, SignatureCheck::All, &report_verification));
     let backups = backups.collect::<Result<Vec<_>, _>>()?;
     let mut epochs: BTreeSet<u32> = backups.iter().flat_map(Contents::epochs).collect();
     // A backup that has lost all its evidence files and their list may still have revocations, or files set aside.
@@ -133,15 +130,12 @@ pub fn restore_intact(
     if let Some(found) = backups.iter().find_map(Contents::other_cluster) {
         return Err(Error::Invalid(format!("it is a backup of cluster {found}")));
     }
-    for backup in backups.iter().filter(|_| is_joining) {
-        // The names tell the epoch even if the trust file and the manifest are lost.
-        let epochs_in_names = evidence_files(&backup.folder)?.into_iter().filter_map(epoch_of);
-        let last_epoch = epochs_in_names.fold(backup.manifest.epoch, u32::max);
-        if last_epoch >= epoch {
-            return Err(Error::LaterEpoch { path: backup.folder.clone(), epoch: last_epoch });
-        }
-    }
+    alignment.check_no_later_epoch(&backups, data)?;
+    let (trust, epoch) = alignment.restored_epochs();
     let mut restored = Restored::default();
+    restored.problems.extend(alignment.diverges_at.map(|first| {
+        format!("the cluster does not run the backup's epochs from {first} on, which are left out: KEEP the backup")
+    }));
     for backup in &backups {
         restored.problems.extend(check_damage(backup, tolerance)?);
     }
@@ -152,7 +146,6 @@ pub fn restore_intact(
         return Err(Error::Nothing { epoch });
     }
 
-    let trust = &backup_trust;
     let _data_lock = lock_data_directory(&newest_config, trust)?;
     let history = PastEpochStore::open_scrubbed(
         &first_config.data,
@@ -181,7 +174,7 @@ pub fn restore_intact(
     epochs.extend(&import.salvaged_epochs);
     for &past_epoch in epochs.range(..epoch) {
         let is_salvaged = import.salvaged_epochs.contains(&past_epoch);
-        let gap = finish_epoch(&history, &backup_trust, &backups, past_epoch, conflicts > 0, is_salvaged)?;
+        let gap = finish_epoch(&history, backup_trust, &backups, past_epoch, conflicts > 0, is_salvaged)?;
         restored
             .gaps
             .extend(gap.map(|gap| with_record_counts(gap, &backups, history.state(past_epoch).verdicts)));
@@ -190,12 +183,6 @@ pub fn restore_intact(
     history.database().flush_logs()?;
     restored.unmerged = unmerged_backups(folder).into_iter().filter(|path| !folders.contains(path)).collect();
     Ok(restored)
-}
-
-/// The epoch in a name that `backup save` has given.
-fn epoch_of(path: PathBuf) -> Option<u32> {
-    let (epoch, first_leaf) = parse_file_name(&file_name(&path));
-    epoch.filter(|_| first_leaf.is_some() || is_verdict_file(&path))
 }
 
 /// Fails if the backup has more damage than `tolerance` allows. Otherwise, returns a line for each problem.
@@ -333,59 +320,4 @@ pub(crate) fn lock_data_directory(config: &Config, trust: &Trust) -> Result<Data
         &config.data,
         &MemberAndClusterId { node: config.name.clone(), cluster: trust.cluster() },
     )?)
-}
-
-/// How a server's epochs relate to those of a backup.
-struct EpochAlignment {
-    /// The trust file for the backup's files. It may have epochs that the server has not heard of.
-    trust: Trust,
-    /// The server's epoch, also if that has not begun yet.
-    epoch: u32,
-    /// Whether that epoch has yet to begin, as far as any trust file shows.
-    is_joining: bool,
-}
-
-impl EpochAlignment {
-    /// Compares the server's epochs with those of the backups and of an old `data` directory. `joining::due` tells what
-    /// the server still waits for: a change that admits it, the start of its epoch, or nothing.
-    ///
-    /// Fails if they have an epoch that the server's cluster will not run.
-    fn of(config: &Config, folders: &[PathBuf], data: Option<&Path>) -> Result<Self, Error> {
-        let stage = joining::due(config).map_err(|error| Error::Server(error.to_string()))?;
-        let (server_trust, epoch) = match &stage {
-            JoinStage::Epoch(trust, change) => (trust.clone(), change.change().epoch()),
-            JoinStage::Change(trust) => (trust.clone(), trust.view().epoch().saturating_add(1)),
-            JoinStage::Nothing => {
-                settings::own_trust(config).map(|trust| (trust.clone(), trust.view().epoch()))?
-            }
-        };
-        let first_different_epoch = |other: &Trust| {
-            let digest = |trust: &Trust, epoch| trust.view_of(epoch).map(View::digest);
-            (0..=server_trust.view().epoch().min(other.view().epoch()))
-                .find(|epoch| digest(&server_trust, *epoch) != digest(other, *epoch))
-        };
-        // A member that lags, or joins late, gets the later epochs from its peers.
-        let follows = |other: &Trust| match &stage {
-            JoinStage::Nothing => true,
-            JoinStage::Change(_) => false,
-            JoinStage::Epoch(_, change) => {
-                other.at(epoch).is_some_and(|trust| change.change().leads_to(&trust))
-            }
-        };
-        let old_epochs = data.into_iter().flat_map(later_epochs).map(|(_, directory)| directory);
-        let mut trust = server_trust.clone();
-        for path in folders.iter().cloned().chain(old_epochs) {
-            let Ok(other) = settings::read_trust(&path.join(TRUST_FILE)) else { continue };
-            if other.cluster() != server_trust.cluster() || server_trust.continues(&other) {
-                continue;
-            }
-            if let Some(epoch) = first_different_epoch(&other).or((!follows(&other)).then_some(epoch)) {
-                return Err(Error::LaterEpoch { path, epoch });
-            }
-            if other.view().epoch() > trust.view().epoch() {
-                trust = other;
-            }
-        }
-        Ok(Self { is_joining: trust.view().epoch() < epoch, trust, epoch })
-    }
 }

@@ -50,7 +50,7 @@ pub(super) struct CachedEpochSummary {
     pub(super) fetched: BTreeMap<String, RecordCounts>,
 }
 
-fn path(folder: &Path, epoch: u32) -> PathBuf {
+pub(super) fn path(folder: &Path, epoch: u32) -> PathBuf {
     folder.join(format!("{epoch:04}.json"))
 }
 

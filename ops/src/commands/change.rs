@@ -322,14 +322,8 @@ impl RunCommand for ReconfigurationCommand {
 fn trust_for(files: &ClusterFileArgs, change: &ApprovedChange) -> anyhow::Result<Trust> {
     let trust = settings::read_trust(&files.with_env_defaults().trust_path()?)?;
     let replaced_epoch = change.change().epoch() - 1;
-    let has_other_successor =
-        trust.at(replaced_epoch + 1).is_some_and(|next| !change.change().leads_to(&next));
-    if has_other_successor && change.change().loss().is_some() && trust.cluster() == change.change().cluster()
-    {
-        return Err(anyhow!(
-            "this recovery continues epoch {replaced_epoch}, but your trust file has a later one. {}",
-            reconfiguration::STALE_SHARES_ADVICE
-        ));
+    if trust.cluster() == change.change().cluster() {
+        fairpost_node::reconfiguration::joining::check_not_stale(change.change(), &trust)?;
     }
     if replaced_epoch <= trust.view().epoch() {
         return Ok(trust);

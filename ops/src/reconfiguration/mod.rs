@@ -38,10 +38,6 @@ pub use self::summary::ReconfigurationSummary;
 use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
 
-/// What to do when a recovery would continue an epoch that has a successor.
-pub const STALE_SHARES_ADVICE: &str = "A recovery needs key shares of the newest epoch. If too few are left, create a \
-    new cluster, and keep the backup for its proofs: docs/operating/recovery.md#only-stale-share-backups-are-left";
-
 /// Why a change can't be made, read or approved.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

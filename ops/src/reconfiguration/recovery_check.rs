@@ -7,13 +7,13 @@
 use std::time::{Duration, Instant};
 
 use fairpost_api::v1::GetNodeRequest;
+use fairpost_node::reconfiguration::joining::STALE_SHARES_ADVICE;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use futures::future::join_all;
 use tonic::Code;
 
-use super::STALE_SHARES_ADVICE;
 use super::apply::{ApplyOptions, Error};
 use super::clock_check::{self, MIN_CLOCK_TOLERANCE};
 use super::server_connections::{
@@ -136,7 +136,7 @@ async fn partition_by_running(
     Ok((running, not_running))
 }
 
-/// Names the servers that run an epoch after the one that this recovery continues.
+/// How the old servers show that an epoch has begun after the one that this recovery continues.
 async fn describe_later_epoch(
     options: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
@@ -152,7 +152,9 @@ async fn describe_later_epoch(
             return Ok(Some(format!("old servers still run epoch {}: {}", view.epoch(), running.join(", "))));
         }
     }
-    Ok(None)
+    // A signed view may never have begun, unless its members have signed another.
+    let last_epoch = newest.view().epoch();
+    Ok((last_epoch > change.epoch()).then(|| format!("an old server knows of epoch {last_epoch}")))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -54,6 +54,10 @@ async fn stale_share_copies_recover_nothing() {
         assert_contains(&refused, ADVICE);
     }
     assert!(!cluster.data_directory(0).join("history").exists());
+    // A backup that has only the next view does not show that its epoch has begun.
+    copy(&shell.path("older"), &shell.path("signed"));
+    fs::copy(shell.path("backup/cluster.trust"), shell.path("signed/cluster.trust")).unwrap();
+    assert_contains(&shell.expect(2, &format!("{restore} @signed")).await, "from 1 on, which are left out");
     let change = path_string(&cluster.path().join("cluster.change"));
     for command in ["approve", "apply", "apply --dry-run"] {
         let line = format!("change {command} --dir % --cluster @backup/cluster.trust {change}");
