@@ -1,7 +1,7 @@
 //! Runs the chaos test, which combines random Byzantine attacks with crashes and partitions, for any length of time:
 //! `adversary [--seed S] [--minutes M]`.
 //!
-//! Like the fault tests, it needs root on Linux (docs/internals/testing.md). It prints its seed first, and stops at the
+//! Like the fault tests, it needs root on Linux (tests/README.md). It prints its seed first, and stops at the
 //! first violation.
 
 use std::env;

@@ -1,7 +1,7 @@
 //! Fault injection tests with real server processes.
 //!
 //! Each test runs in its own namespaces ([`sandboxed`](fairpost_tests::fault_injection::sandboxed)), which requires
-//! Linux and root. docs/internals/testing.md explains how to run and reproduce the tests.
+//! Linux and root. tests/README.md explains how to run and reproduce the tests.
 
 #![allow(
     clippy::indexing_slicing,

@@ -139,8 +139,8 @@ pages! {
     ],
 }
 
-const ROOT_PAGES: [&str; 5] =
-    ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
+const ROOT_PAGES: [&str; 6] =
+    ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md", "tests/README.md"];
 
 /// Adds all pages in and below `directory`, by their paths in the repository.
 fn collect_pages(directory: &str, pages: &mut BTreeSet<String>) {
@@ -155,7 +155,7 @@ fn collect_pages(directory: &str, pages: &mut BTreeSet<String>) {
     }
 }
 
-/// The pages in `docs` and at the project's root.
+/// The pages in `docs` and at the project's root, and the one on testing.
 pub(crate) fn manual() -> BTreeSet<String> {
     let mut pages = BTreeSet::from(ROOT_PAGES.map(str::to_owned));
     collect_pages("docs", &mut pages);

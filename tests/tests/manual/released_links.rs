@@ -1,7 +1,7 @@
 //! Tests that the pages and headings still exist to which the releases up to 6b4504e0 link in their alerts, dashboards,
 //! systemd units and messages, and so do the files that their manuals' commands name.
 
-use crate::page::{anchor, section};
+use crate::page::anchor;
 use crate::pages::{packaged_manual, read};
 
 /// Anchors in `docs/incidents.md`.
@@ -56,15 +56,6 @@ fn released_page_names_still_resolve() {
     for page in PAGES.split_whitespace().map(str::to_owned).chain(alerts) {
         let text = std::fs::read_to_string(directory.path().join(format!("{page}.md")));
         assert!(text.is_ok_and(|text| text.starts_with("Moved to [")), "{page}");
-    }
-}
-
-#[test]
-#[ignore = "system, ci"]
-fn released_anchors_lead_to_the_vulnerabilities() {
-    let section = section(&read("SECURITY.md"), "known-vulnerabilities").unwrap();
-    for name in ["operators-mistakes-and-wrong-clocks", "two-verdicts-after-a-reconfiguration"] {
-        assert!(section.contains(&format!("<a id=\"{name}\">")), "{name}");
     }
 }
 

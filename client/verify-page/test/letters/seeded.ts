@@ -1,4 +1,4 @@
-// The seeded test of letters in browsers. `tools/check-verify-page letters` runs it: see docs/internals/testing.md.
+// The seeded test of letters in browsers. `tools/check-verify-page letters` runs it: see tests/README.md.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

@@ -1,5 +1,5 @@
 //! Model-checks the release protocol with the server's production rules, and tests that the checker finds a violation
-//! when one of them is disabled. docs/internals/testing.md lists what has been verified; the example `model` prints and
+//! when one of them is disabled. tests/README.md lists what has been verified; the example `model` prints and
 //! draws each counterexample.
 //!
 //! These tests stop at four rounds. With `--rounds 5 --merged`, the example explores 17 million states in 4 minutes on
