@@ -160,17 +160,6 @@ mod tests {
     }
 
     #[test]
-    fn force_and_even_so_are_both_accepted() {
-        for subcommand in ["member drain n1", "node retire --config c --epoch 0"] {
-            for (flag, id) in [("--force", "force"), ("--even-so", "even_so")] {
-                let line = format!("fairpostctl {subcommand} {flag}");
-                let matches = command().try_get_matches_from(line.split(' ')).unwrap();
-                assert!(matches.subcommand().unwrap().1.subcommand().unwrap().1.get_flag(id), "{line}");
-            }
-        }
-    }
-
-    #[test]
     fn a_dash_is_a_stream_or_wrong_usage() {
         let parse = |line: &str| {
             refuse_dash(command()).try_get_matches_from(format!("fairpostctl {line}").split(' '))

@@ -57,12 +57,12 @@ pub(super) fn check_hand_over(epoch: &Epoch, data: &Path) -> Result<(), Error> {
     };
     let is_at_risk =
         |own: ClusterSignedConfig| adds_too_many(&own) && !claims::is_previous_given_up(epoch, &own);
-    // A newcomer learns from an erased key share that the old epoch has settled. Versions without the list of
+    // A newcomer learns from its history that the old epoch has settled. Versions without the list of
     // revocations did not record that reliably, so there only the old members refuse.
     let records_erasures = list_file::path(&epoch.config.data).exists() || epoch.files.awaits_revocations();
     if records_erasures
         && epoch.files.signed_config(&epoch.trust).ok().flatten().is_some_and(is_at_risk)
-        && PastEpochStore::knows_erased_share(data, previous) == Ok(false)
+        && PastEpochStore::knows_that_ended(data, previous) == Ok(false)
     {
         return Err(Error::UnsettledHandOver { epoch: previous });
     }

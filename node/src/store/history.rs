@@ -320,14 +320,15 @@ impl PastEpochStore {
         Self::load(Database::open(&Self::path(data), &COLUMNS, memory)?, memory)
     }
 
-    /// Whether the store in `data` records that a member has erased its share of this epoch. Changes no file.
-    pub(crate) fn knows_erased_share(data: &Path, epoch: u32) -> Result<bool, Error> {
+    /// Whether the store in `data` has the whole epoch, or records that a member has erased its share. Changes no file.
+    pub(crate) fn knows_that_ended(data: &Path, epoch: u32) -> Result<bool, Error> {
         let (path, memory) = (Self::path(data), MemoryBudget::default());
         if !super::damage::exists(&path)? {
             return Ok(false);
         }
         let store = Self::load(Database::open_read_only(&path, &COLUMNS, &memory)?, &memory)?;
-        Ok(!store.state(epoch).erased.is_empty())
+        let state = store.state(epoch);
+        Ok(state.completeness == EpochImportStatus::Complete || !state.erased.is_empty())
     }
 
     fn load(database: Database, memory: &MemoryBudget) -> Result<Self, Error> {

@@ -107,10 +107,13 @@ impl EpochAlignment {
             )?;
         }
         let Some(data) = data else { return Ok(()) };
-        let directories = later_epochs(data).into_iter().map(|(_, directory)| directory.join("data"));
-        let own_epochs =
-            directories.chain([data.to_owned()]).map(|data| EpochFilePaths::new(&data).own_epoch());
-        check(data, own_epochs.flatten().max().unwrap_or_default())
+        let later =
+            later_epochs(data).into_iter().map(|(number, directory)| (number, directory.join("data")));
+        // A damaged record of an epoch's start still shows that the epoch has begun.
+        let own_epochs = later
+            .chain([(0, data.to_owned())])
+            .map(|(number, data)| EpochFilePaths::new(&data).own_epoch().unwrap_or(number));
+        check(data, own_epochs.max().unwrap_or_default())
     }
 }
 

@@ -82,7 +82,8 @@ pub(crate) enum Backup {
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
             Run it on the server's machine, as the owner of its data directory, while the server is stopped. The \
             backup is verified first, and replaces the damaged parts of the server's history. Of a damaged backup, \
-            every record that still verifies is restored.\n\n\
+            every record that still verifies is restored. It refuses to start a recovery from an earlier epoch than the \
+            backup's.\n\n\
             Exit codes: 0 restored, 1 error or refusal, 2 restored except for the records, epochs, subdirectories or \
             parts of --data that it names, 64 wrong usage."
     )]
@@ -119,7 +120,10 @@ pub(crate) enum Backup {
         exchange: ExchangeId,
     },
     /// Write the trust file of an earlier epoch from a backup.
-    #[command(after_help = "Example:\n  fairpostctl backup trust --epoch 2 --out epoch-2.trust /backup/post")]
+    #[command(
+        after_help = "Example:\n  fairpostctl backup trust --epoch 2 --out epoch-2.trust /backup/post\n\n\
+            Recover from that file only if no server has ever run a later epoch."
+    )]
     Trust {
         /// The epoch.
         #[arg(long, value_name = "NUMBER")]

@@ -62,9 +62,6 @@ pub(crate) enum Member {
         /// Drain even if the cluster would lose quorum.
         #[arg(long, conflicts_with = "undo")]
         force: bool,
-        /// Deprecated alias of --force.
-        #[arg(long, conflicts_with = "undo")]
-        even_so: bool,
         /// How long to wait for in-flight requests to finish, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(0..=3600))]
         wait: u64,
@@ -133,17 +130,12 @@ impl RunCommand for Member {
                 })?;
                 Ok(ExitCode::SUCCESS)
             }
-            Self::Drain { cluster, member, undo, force, even_so: deprecated_force, wait, output } => {
+            Self::Drain { cluster, member, undo, force, wait, output } => {
                 let cluster = cluster.open()?;
                 let result = if undo {
                     block_on(member::undo(&cluster, &member))?
                 } else {
-                    block_on(member::drain(
-                        &cluster,
-                        &member,
-                        force || deprecated_force,
-                        Duration::from_secs(wait),
-                    ))?
+                    block_on(member::drain(&cluster, &member, force, Duration::from_secs(wait)))?
                 };
                 output.show(&result.map_err(with_exit_code)?, |result| {
                     if result.drained {

@@ -94,11 +94,8 @@ pub(crate) enum Node {
         #[arg(long, value_name = "NUMBER")]
         epoch: u32,
         /// Retire the epoch even if it has not transferred its pending mails, which may then never get a verdict.
-        #[arg(long, required_unless_present_any = ["even_so", "dry_run"])]
+        #[arg(long, required_unless_present = "dry_run")]
         force: bool,
-        /// Deprecated alias of --force.
-        #[arg(long)]
-        even_so: bool,
         /// Only report whether the epoch can be retired. Nothing is changed.
         #[arg(long)]
         dry_run: bool,

@@ -314,7 +314,8 @@ async fn the_cluster_is_audited(shell: &OperatorShell) {
     let text = shell.expect(0, line).await;
     assert!(text.contains("clean: all logs are valid and agree") && text.contains("4 read"), "{text}");
     let report: Value = serde_json::from_slice(&fs::read(shell.path("audit.json")).unwrap()).unwrap();
-    assert_eq!((&report["state"], &report["compared_size"]), (&"clean".into(), &16.into()), "{report:#}");
+    // On a busy machine, a later round can add a leaf for one of the 16 mails.
+    assert!(report["state"] == "clean" && report["compared_size"].as_u64() >= Some(16), "{report:#}");
     assert_eq!((&report["blames"], &report["missing"]), (&Value::Array(vec![]), &Value::Array(vec![])));
     let mode = fs::metadata(shell.path("kept")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o700);

@@ -62,10 +62,9 @@ async fn redeem_once(
 async fn assert_no_recovery_or_blame(cluster: &Cluster) {
     assert_eq!(cluster.direct_verdict_count(), 0);
     for node in 0..4 {
-        let status =
-            eventually("the node's answer to the status call", async || cluster.status(node).await.ok())
-                .await
-                .unwrap();
+        eventually("the node's answer to the status call", async || cluster.status(node).await.ok())
+            .await
+            .unwrap();
         for name in ["fairpost_convicted", "fairpost_blamed", "fairpost_forks_total"] {
             assert_eq!(metric(cluster, node, name).await, Some(0.0), "{name}\n{}", cluster.log(node));
         }

@@ -1,5 +1,4 @@
-//! Opens a mail right after each single fault, and prints the recipient's wait for the table in
-//! docs/operating/operations.md.
+//! Opens a mail right after each single fault, and prints the recipient's wait.
 
 use anyhow::Context as _;
 use fairpost::client::{Client, Options};

@@ -135,9 +135,10 @@ impl Cluster {
     async fn purge(&self) {
         for server in self.servers.values() {
             let raft = server.handle.raft();
-            raft.trigger().snapshot().await.unwrap();
-            let last = raft.metrics().borrow().last_applied.unwrap();
             let wait = raft.wait(Some(WAIT));
+            let applied = wait.metrics(|now| now.last_applied.is_some(), "an applied entry").await.unwrap();
+            let last = applied.last_applied.unwrap();
+            raft.trigger().snapshot().await.unwrap();
             let metrics = wait.metrics(|now| now.snapshot >= Some(last), "a snapshot").await.unwrap();
             raft.trigger().purge_log(metrics.snapshot.unwrap().index).await.unwrap();
             raft.wait(Some(WAIT))

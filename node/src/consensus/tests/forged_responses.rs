@@ -52,7 +52,7 @@ struct Liar {
 }
 
 impl Transport for Liar {
-    super::mocks::unreachable_for_other_calls!();
+    super::mocks::default_calls!();
 
     async fn append_entries(&self, _: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
         let (_, request) = MessageHeader::split(request).unwrap();
@@ -141,7 +141,7 @@ async fn a_leader_is_not_deposed_by_a_term_out_of_reach_and_counts_no_entry_that
 struct SnapshotReceiver(Vote);
 
 impl Transport for SnapshotReceiver {
-    super::mocks::unreachable_for_other_calls!();
+    super::mocks::default_calls!();
 
     async fn append_entries(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
         Err(Error::Unreachable("this mock accepts only snapshots".into()))

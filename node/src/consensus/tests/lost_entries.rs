@@ -18,7 +18,7 @@ use crate::consensus::types::{Entry, LogId, Vote};
 struct FixedResponder(Bytes);
 
 impl Transport for FixedResponder {
-    super::mocks::unreachable_for_other_calls!();
+    super::mocks::default_calls!();
 
     async fn append_entries(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
         Ok(with_attachment(Bytes::new(), &self.0))

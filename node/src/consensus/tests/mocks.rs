@@ -678,11 +678,14 @@ pub(in crate::consensus) async fn delete_all_data(folder: &Path) {
     std::fs::remove_dir_all(folder).unwrap();
 }
 
-/// Implements the calls that a mock [`Transport`] has no use for.
-macro_rules! unreachable_for_other_calls {
+/// Implements the calls of a mock [`Transport`] that its test does not examine.
+macro_rules! default_calls {
     () => {
         async fn pre_vote(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
-            Err(Error::Unreachable("this mock answers no pre-vote".into()))
+            use crate::consensus::{message, tests::mocks, types::Vote};
+            let granted =
+                message::ElectionResponse { vote: Vote::default(), vote_granted: true, last_log_id: None };
+            Ok(mocks::with_attachment(Bytes::new(), &message::encode(&granted).unwrap()))
         }
 
         async fn take_lead(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
@@ -694,4 +697,4 @@ macro_rules! unreachable_for_other_calls {
         }
     };
 }
-pub(super) use unreachable_for_other_calls;
+pub(super) use default_calls;

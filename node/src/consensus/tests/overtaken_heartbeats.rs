@@ -28,7 +28,7 @@ use crate::consensus::types::{Entry, LogId, Proposal, TypeConfig, Vote};
 struct ManualFollower(Arc<Mutex<Vec<oneshot::Sender<AppendResponse>>>>);
 
 impl Transport for ManualFollower {
-    super::mocks::unreachable_for_other_calls!();
+    super::mocks::default_calls!();
 
     async fn append_entries(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
         let (sender, receiver) = oneshot::channel();
@@ -56,7 +56,7 @@ impl Transport for ManualFollower {
 struct EntriesOnlyFollower(Arc<watch::Sender<Option<LogId>>>);
 
 impl Transport for EntriesOnlyFollower {
-    super::mocks::unreachable_for_other_calls!();
+    super::mocks::default_calls!();
 
     async fn append_entries(&self, _: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
         let request: AppendRequest = message::decode(MessageHeader::split(request).unwrap().1).unwrap();

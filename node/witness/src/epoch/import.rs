@@ -123,7 +123,7 @@ impl ImportRules<'_> {
         let leaves: Vec<_> =
             certificates.iter().map(|certificate| certificate.as_ref().map(leaf_without_round)).collect();
         let states = corroborate(&states, &leaves, self.before.epoch(), max_faults)
-            .ok_or(Inconclusive("the members disagree on a quorum certificate of an earlier epoch"))?;
+            .ok_or(Inconclusive("too few members agree on a mail's state in earlier epochs"))?;
         let merged_state = if *are_relayed {
             self.combine_relayed(exchange, states, &evidence)?
         } else {

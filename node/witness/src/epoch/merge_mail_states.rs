@@ -29,8 +29,9 @@ pub struct MergedMailState {
 /// Removes the quorum certificates that former members' keys may have forged: those from before `previous_epoch`,
 /// unless more than `max_faults` reports have their leaf. `leaves` has each report's leaf, without its round.
 ///
-/// If a token can exist, every honest member has inherited its leaf. So a certificate may be removed only if more than
-/// `max_faults` members that know the exchange's past lack that leaf. `None` means that more members must be asked.
+/// If a token can exist, every honest member that knows the exchange's past has inherited its leaf. So only such
+/// members count, and a certificate may be removed only if more than `max_faults` of them lack that leaf. `None` means
+/// that more members must be asked.
 pub fn corroborate<L: PartialEq>(
     reports: &[ReportedMailState],
     leaves: &[Option<L>],
@@ -43,20 +44,21 @@ pub fn corroborate<L: PartialEq>(
     let knows_past = |report: &ReportedMailState| {
         report.since <= merged.since && (merged.is_blocked || !report.is_blocked)
     };
+    // One honest member may forbid a verdict by `is_blocked` and another by `since`, while `merged` shows neither.
+    if reports.iter().filter(|report| knows_past(report)).count() <= max_faults {
+        return None;
+    }
     // A certificate of the previous epoch outranks all older ones, and has the leaf of any token.
     let has_recent_certificate =
         reports.iter().any(|report| report.certified.is_some_and(|(epoch, _)| epoch >= previous_epoch));
     let corroborate_report = |(report, leaf): (&ReportedMailState, &Option<L>)| {
         let is_old = report.certified.is_some_and(|(epoch, _)| epoch < previous_epoch);
-        if !is_old || leaves.iter().filter(|other| *other == leaf).count() > max_faults {
+        let informed = reports.iter().zip(leaves).filter(|(other, _)| knows_past(other));
+        let (with_leaf, without_leaf): (Vec<_>, Vec<_>) = informed.partition(|(_, other)| *other == leaf);
+        if !is_old || with_leaf.len() > max_faults {
             return Some(*report);
         }
-        let reports_without_leaf = reports
-            .iter()
-            .zip(leaves)
-            .filter(|(other, other_leaf)| *other_leaf != leaf && knows_past(other))
-            .count();
-        (has_recent_certificate || reports_without_leaf > max_faults)
+        (has_recent_certificate || without_leaf.len() > max_faults)
             .then_some(ReportedMailState { certified: None, ..*report })
     };
     reports.iter().zip(leaves).map(corroborate_report).collect()
@@ -69,16 +71,11 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
         closings.iter().zip(0..).filter_map(|(closing, index)| Some((closing.certified?, index)));
     let mut receipt_times: Vec<Timestamp> = closings.iter().filter_map(|closing| closing.receipt).collect();
     receipt_times.sort_unstable();
-    let is_blocked = closings.iter().filter(|closing| closing.is_blocked).count() > max_faults;
-    // One honest member may forbid a verdict by `is_blocked`, and another by `since`. Those reports must add up.
-    let unknown_until = |closing: &ReportedMailState| {
-        if closing.is_blocked && !is_blocked { Timestamp::MAX } else { closing.since }
-    };
     MergedMailState {
         highest: certificate_ranks.max().map(|(_, index)| index),
         receipt: receipt_times.get(max_faults).copied(),
-        is_blocked,
-        since: since(closings.iter().map(unknown_until).collect(), max_faults),
+        is_blocked: closings.iter().filter(|closing| closing.is_blocked).count() > max_faults,
+        since: since(closings.iter().map(|closing| closing.since).collect(), max_faults),
     }
 }
 
@@ -127,11 +124,15 @@ mod tests {
     }
 
     #[test]
-    fn a_block_and_an_unknown_past_add_up() {
+    fn an_import_needs_an_honest_member_that_knows_the_past() {
         let (blocked, unaware) =
             (ReportedMailState { is_blocked: true, ..EMPTY }, ReportedMailState { since: after(7), ..EMPTY });
-        assert_eq!(combine(&[blocked, unaware, EMPTY], 1).since, after(7));
-        assert_eq!(combine(&[EMPTY, unaware, EMPTY], 1).since, Timestamp::EPOCH);
+        let suffice = |reports: &[_]| corroborate(reports, &[None::<()>; 4], 1, 1).is_some();
+        assert!(!suffice(&[blocked, unaware, EMPTY]));
+        assert!(suffice(&[blocked, EMPTY, EMPTY]) && suffice(&[unaware, EMPTY, EMPTY]));
+        for fourth in [blocked, unaware, EMPTY] {
+            assert!(suffice(&[blocked, unaware, EMPTY, fourth]));
+        }
     }
 
     #[test]
@@ -164,6 +165,8 @@ mod tests {
             [ReportedMailState { since: after(1), ..EMPTY }, ReportedMailState { is_blocked: true, ..EMPTY }]
         {
             assert_eq!(keeps_certificate(&[old, unaware, EMPTY], 1), None);
+            let misled = ReportedMailState { certified: old.certified, ..unaware };
+            assert_eq!(keeps_certificate(&[old, misled, EMPTY, EMPTY], 1), Some(false));
             assert_eq!(
                 keeps_certificate(&[old, unaware, unaware], 1),
                 Some(false),

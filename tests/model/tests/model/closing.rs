@@ -206,6 +206,7 @@ impl Machine {
             closings.iter().map(|closing| closing.certificate.map(|it| it.verdict)).collect();
         let mut counted = match (self.0, corroborate(&reports, &leaves, epoch, FAULTS)) {
             (Without::OldKeys, _) => reports,
+            (Without::SecondRelay, None) if reports.len() == 1 => reports,
             (Without::AwaitingMoreClosings, None) => {
                 reports.iter().map(|it| ReportedMailState { certified: None, ..*it }).collect()
             }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_proto::evidence::{MailReference, Withdrawal};
@@ -197,19 +196,4 @@ pub(super) async fn start(attack: LogAttack) -> (Cluster, EarlierWork, Attacker)
     };
     let completed = watch::Sender::default();
     (cluster, work, Attacker { rogue, attack, branch, planted_mails, new_commands, old_commands, completed })
-}
-
-/// Submits a receipt for the mail again and again, as a gateway does, until the mail is released.
-pub(super) async fn redeem_until_released(
-    trust: fairpost::trust::Trust,
-    people: &Parties,
-    mail: &SealedMail,
-) {
-    let options = Options { first: Some(0), attempt: Duration::from_secs(3), ..Options::default() };
-    let client = Client::new(trust, options).unwrap();
-    loop {
-        if let Ok(outcome) = client.redeem(&people.recipient, mail).await {
-            return assert_eq!(outcome.verdict, Verdict::Released);
-        }
-    }
 }

@@ -65,7 +65,7 @@ async fn acknowledge_lost_server() {
     }
     expect_code(&cluster, "health --acknowledged --wait 120", 0).await;
     // A new alarm is not covered by the acknowledgement.
-    expect_code(&cluster, "member drain n2 --even-so", 0).await;
+    expect_code(&cluster, "member drain n2 --force", 0).await;
     let line = expect_code(&cluster, "health --acknowledged", 2).await;
     assert!(line.contains("; n2 is not ready"), "{line}");
     expect_code(&cluster, "member drain n2 --undo", 0).await;

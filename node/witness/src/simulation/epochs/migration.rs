@@ -135,6 +135,10 @@ fn withdraw_after_giving_up(cluster: &mut Cluster<'_>) {
     for member in HONEST {
         cluster.run(2).answer_rollback_check(member);
         cluster.backfill((2, member), &[0, 1, BYZANTINE], false);
+        // The mail's closings may come from other members than the lists.
+        cluster.import((2, member), mail, &[1, 2, BYZANTINE], false);
+        cluster.backfill((2, member), &[0, 1, BYZANTINE], false);
+        cluster.backfill((2, member), &HONEST, false);
         assert!(cluster.completion((2, member)).is_some(), "the import completes");
     }
     cluster.force_pair(mail, Verdict::Withdrawn, Milestone::Token);
