@@ -5,6 +5,9 @@
 
 use std::io::{self, Read};
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD_NO_PAD;
+
 use super::line_reader::{Lines, MimePartTerminator};
 
 /// How much is decoded at a time, at least.
@@ -207,6 +210,18 @@ impl Base64 {
     }
 
     fn decode(&mut self, text: &[u8], out: &mut Vec<u8>) {
+        // Nearly every line is whole groups of digits, which the library decodes without a branch for each.
+        if self.digit_count == 0 && text.len().is_multiple_of(4) {
+            let length = out.len();
+            if BASE64_STANDARD_NO_PAD.decode_vec(text, out).is_ok() {
+                return;
+            }
+            out.truncate(length);
+        }
+        self.decode_digits(text, out);
+    }
+
+    fn decode_digits(&mut self, text: &[u8], out: &mut Vec<u8>) {
         for byte in text {
             if let Some(value) = base64_digit(*byte) {
                 self.bits = self.bits << 6 | u32::from(value);
@@ -239,15 +254,25 @@ impl Base64 {
 
 /// Whether a line contains only base64 digits, white space and optional padding.
 fn is_base64(line: &[u8]) -> bool {
-    let is_allowed = |byte: &u8| base64_digit(*byte).is_some() || *byte == b'=' || byte.is_ascii_whitespace();
-    !line.starts_with(b"=") && line.iter().all(is_allowed)
+    // `|` and `&` instead of `||` and `all`: the processor can't predict a branch on ciphertext.
+    let is_allowed = |byte: u8| {
+        let is_alphanumeric = ((byte | 0x20).wrapping_sub(b'a') < 26) | (byte.wrapping_sub(b'0') < 10);
+        is_alphanumeric | (byte == b'+') | (byte == b'/') | (byte == b'=') | is_space(byte)
+    };
+    !line.starts_with(b"=") && line.iter().fold(true, |are_allowed, byte| are_allowed & is_allowed(*byte))
+}
+
+/// [`u8::is_ascii_whitespace`], in a form that the compiler vectorises.
+const fn is_space(byte: u8) -> bool {
+    (byte == b' ') | (byte == b'\t') | (byte == b'\n') | (byte == 0x0C) | (byte == b'\r')
 }
 
 /// Whether a line looks like prose: several words, all of them short. Long words are data whose line ends a relay has
 /// turned into spaces.
 fn is_sentence(line: &[u8]) -> bool {
     let mut words = line.split(u8::is_ascii_whitespace);
-    line.iter().any(u8::is_ascii_whitespace) && words.all(|word| word.len() < MIN_DATA_WORD_CHARS)
+    let has_space = line.iter().fold(false, |has_space, byte| has_space | is_space(*byte));
+    has_space && words.all(|word| word.len() < MIN_DATA_WORD_CHARS)
 }
 
 /// The value of a digit of base64 (RFC 4648 §4).
@@ -323,5 +348,31 @@ fn hex_digit(byte: u8) -> u8 {
     match byte {
         b'0'..=b'9' => byte - b'0',
         other => other.to_ascii_lowercase().wrapping_sub(b'a').wrapping_add(10),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_byte_in_a_line_decodes_as_it_does_digit_by_digit() {
+        for byte in u8::MIN..=u8::MAX {
+            assert_eq!(is_space(byte), byte.is_ascii_whitespace(), "{byte}");
+            let is_allowed = base64_digit(byte).is_some() || byte == b'=' || byte.is_ascii_whitespace();
+            assert_eq!(is_base64(&[b'A', byte]), is_allowed, "{byte}");
+            for (previous_line, index) in [("", 0), ("", 38), ("", 39), ("QU", 5)] {
+                let mut line = *b"RmFpcnBvc3Qg+/+/Y2VydGlmaWVkIG1haWwgQQ09";
+                line[index] = byte;
+                let [found, expected] = [Base64::decode, Base64::decode_digits].map(|decode| {
+                    let (mut decoder, mut out) = (Base64::default(), b"earlier".to_vec());
+                    decode(&mut decoder, previous_line.as_bytes(), &mut out);
+                    decode(&mut decoder, &line, &mut out);
+                    decoder.finish(&mut out);
+                    (out, decoder.has_ended)
+                });
+                assert_eq!(found, expected, "{byte} at {index}");
+            }
+        }
     }
 }
