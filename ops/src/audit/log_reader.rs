@@ -10,7 +10,7 @@ use fairpost_proto::trust::Trust;
 
 use super::report::AuditedLog;
 use super::{AuditInput, Error};
-use crate::evidence::{self, VerificationReport};
+use crate::evidence::{self, VerificationReport, VerifiedTokens};
 
 /// How many bytes of each file are read at once.
 const READ_BUFFER_SIZE: usize = 256 * 1024;
@@ -31,7 +31,12 @@ pub(super) struct LogReader {
 
 impl LogReader {
     /// Verifies the log. A log from another node than `source` names is reported as unreadable.
-    pub(super) fn open(source: &AuditInput, trust: &Trust, progress: &dyn Fn(u64)) -> Result<Self, Error> {
+    pub(super) fn open(
+        source: &AuditInput,
+        trust: &Trust,
+        verified: &mut VerifiedTokens,
+        progress: &dyn Fn(u64),
+    ) -> Result<Self, Error> {
         let io_error = |error| Error { path: source.path.clone(), source: error };
         let open = || {
             File::open(&source.path)
@@ -48,7 +53,8 @@ impl LogReader {
                     header.node
                 ),
             ),
-            _ => evidence::verify(open()?, trust, &|done, _| progress(done)).map_err(io_error)?,
+            _ => evidence::verify_copy(open()?, trust, verified, &|done, _| progress(done))
+                .map_err(io_error)?,
         };
         Ok(Self {
             source: source.clone(),

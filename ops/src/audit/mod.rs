@@ -2,8 +2,8 @@
 //!
 //! # Specification
 //!
-//! Each log is verified on all cores, as by `fairpostctl evidence verify`. Then the logs of one epoch are read in
-//! lockstep, and at each entry:
+//! Each log is verified on all cores, as by `fairpostctl evidence verify`, except that a token is not verified again
+//! if a valid log has had it with the same leaf. Then the logs of one epoch are read in lockstep, and at each entry:
 //!
 //! - All logs must have the same leaves, size and root. Where they **diverge**, the report shows which server has which
 //!   version, and which root a quorum signed. A log that starts later than the others must continue from a root that
@@ -60,7 +60,7 @@ pub use report::{AuditResult, AuditedEpoch, AuditedLog, MissingLog, RecordFileRe
 
 use crate::backup::false_erasures::ForgedErasureRecords;
 use crate::backup::mail_outcomes_file;
-use crate::evidence::IncompleteEpoch;
+use crate::evidence::{IncompleteEpoch, VerifiedTokens};
 use compare::{LogComparator, LogComparison};
 use conflicting_mail_outcomes::ConflictingVerdictDetector;
 use log_reader::LogReader;
@@ -208,7 +208,8 @@ fn compare_logs(
     conflict_detector: &mut ConflictingVerdictDetector,
     progress: &dyn Fn(u64),
 ) -> Result<(Vec<AuditedLog>, LogComparison), Error> {
-    let logs = sources.iter().map(|source| LogReader::open(source, trust, progress));
+    let mut verified = VerifiedTokens::default();
+    let logs = sources.iter().map(move |source| LogReader::open(source, trust, &mut verified, progress));
     let mut logs = logs.collect::<Result<Vec<_>, _>>()?;
     let mut comparator = LogComparator::new(trust, epoch);
     comparator.add_log_starts(logs.iter().filter_map(LogReader::starting_point).collect());

@@ -30,4 +30,5 @@ pub use report::{Checkpoint, PerCheckStatistics, ReportedProblem, VerificationRe
 pub use time_args::parse_time;
 pub use trust_file::newer_trust;
 pub(crate) use trust_file::{TRUST_FILE, store_trust};
+pub(crate) use verify::{VerifiedTokens, verify_copy};
 pub use verify::{open, verify};

@@ -1,13 +1,17 @@
 //! Verifying an exported log: one thread reads it and cuts it into sections, which are verified on all cores.
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use fairpost_proto::evidence_log::{
-    EncodedToken, Error, FileTrailer, Header, PendingSignatures, Reader, Record, Verifier,
+    EncodedToken, Error, FileTrailer, Header, PendingSignatures, Problem, Reader, Record, VerdictEvidence,
+    Verifier,
 };
-use fairpost_proto::ids::Timestamp;
+use fairpost_proto::evidence_log_leaf::Leaf;
+use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
@@ -56,13 +60,38 @@ pub fn verify(
     trust: &Trust,
     progress: &dyn Fn(u64, u64),
 ) -> io::Result<VerificationReport> {
-    verify_with_limits(input, trust, MemoryLimits::DEFAULT, progress)
+    verify_with_limits(input, trust, MemoryLimits::DEFAULT, None, progress)
+}
+
+/// What the valid logs among several copies have had, so that the next copy need not verify it again.
+#[derive(Default)]
+pub(crate) struct VerifiedTokens {
+    /// Of each token with its leaf: see [`token_digest`].
+    digests: HashSet<Digest>,
+    /// How many tokens were verified, in all copies.
+    verification_count: usize,
+}
+
+/// Like [`verify`], with the same report, for one of several copies of a log.
+pub(crate) fn verify_copy(
+    input: impl Read,
+    trust: &Trust,
+    verified: &mut VerifiedTokens,
+    progress: &dyn Fn(u64, u64),
+) -> io::Result<VerificationReport> {
+    verify_with_limits(input, trust, MemoryLimits::DEFAULT, Some(verified), progress)
+}
+
+/// The leaf has the exchange and the verdict, which the token signs.
+fn token_digest(leaf: &Leaf, token: &EncodedToken) -> Digest {
+    Digest::of_parts(&[leaf.hash().as_bytes(), token])
 }
 
 fn verify_with_limits(
     input: impl Read,
     trust: &Trust,
     limits: MemoryLimits,
+    verified: Option<&mut VerifiedTokens>,
     progress: &dyn Fn(u64, u64),
 ) -> io::Result<VerificationReport> {
     let mut reader = Reader::new(input);
@@ -85,10 +114,12 @@ fn verify_with_limits(
     let mut sections =
         Sections { reader, header, last_entry_time, section_bytes, trailer: None, is_done: false };
     let mut leaves_by_exchange = DiskSpillBuffer::new(limits.max_leaves);
+    let (known_digests, mut new_digests) = (verified.as_ref().map(|verified| &verified.digests), Vec::new());
     let read = parallel_jobs::in_order(
         sections.by_ref(),
-        |section| section.verify(trust),
-        |(section, failure)| {
+        |section| section.verify(trust, known_digests),
+        |(section, digests, failure)| {
+            new_digests.extend(digests);
             section.into_iter().for_each(|section| verifier.append(section));
             leaves_by_exchange.extend(verifier.take_seen())?;
             progress(verifier.counts().leaves, total_leaves);
@@ -106,7 +137,14 @@ fn verify_with_limits(
     };
     // Check across all sections that each exchange was decided only once.
     leaves_by_exchange.drain(|leaves| verifier.check_once(leaves))?;
-    Ok(VerificationReport::new(trust, &verifier.finish(now()), problem))
+    let report = VerificationReport::new(trust, &verifier.finish(now()), problem);
+    if let Some(verified) = verified {
+        verified.verification_count += new_digests.len();
+        if report.valid {
+            verified.digests.extend(new_digests);
+        }
+    }
+    Ok(report)
 }
 
 /// Whole entries that follow one another.
@@ -123,16 +161,38 @@ struct Section {
 
 impl Section {
     /// Feeds the section's records to a verifier of its own, and adds a finding for each invalid token. Returns the
-    /// verifier, and the error that prevents reading further, if any.
-    fn verify(self, trust: &Trust) -> (Option<Verifier<'_>>, Option<Error>) {
+    /// verifier, the digests of the tokens that `known_digests` lacks, and the error that prevents reading further.
+    fn verify<'t>(
+        self,
+        trust: &'t Trust,
+        known_digests: Option<&HashSet<Digest>>,
+    ) -> (Option<Verifier<'t>>, Vec<Digest>, Option<Error>) {
         let Self { header, previous_time, records, mut failure } = self;
         // This cannot fail, because the same header was accepted for the whole log.
-        let Ok(verifier) = Verifier::new(header, trust, 0) else { return (None, failure) };
+        let Ok(verifier) = Verifier::new(header, trust, 0) else { return (None, Vec::new(), failure) };
         let mut verifier = verifier.after(previous_time);
-        let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
+        let [mut tokens, mut known_tokens] =
+            [(); 2].map(|()| PendingSignatures::new(trust.cluster(), trust.public_key()));
+        let (mut leaves, mut new_digests, mut any_token) = (Vec::new().into_iter(), Vec::new(), None);
         for (record_number, offset, encoded) in records {
-            match encoded.decode() {
-                Ok(decoded) => verifier.take(decoded, &mut tokens),
+            let digest = match &encoded {
+                Record::Entry(entry) if known_digests.is_some() => {
+                    leaves = entry.leaves.clone().into_iter();
+                    None
+                }
+                Record::Kept(evidence) => {
+                    leaves.next().zip(evidence.token).map(|(leaf, token)| token_digest(&leaf, &token))
+                }
+                _ => None,
+            };
+            let is_known = digest.zip(known_digests).is_some_and(|(digest, known)| known.contains(&digest));
+            new_digests.extend(digest.filter(|_| !is_known));
+            let (decoded, batch) = match is_known {
+                true => (decode_known(encoded, &mut any_token), &mut known_tokens),
+                false => (encoded.decode(), &mut tokens),
+            };
+            match decoded {
+                Ok(decoded) => verifier.take(decoded, batch),
                 Err(problem) => {
                     failure = Some(Error::At { record: record_number, at: offset, problem });
                     break;
@@ -140,7 +200,23 @@ impl Section {
             }
         }
         tokens.verify(&mut OsRng).iter().for_each(|invalid_token| verifier.refuse(invalid_token));
-        (Some(verifier), failure)
+        (Some(verifier), new_digests, failure)
+    }
+}
+
+/// Decodes a record whose token needs no verification. Parsing a token is dear too, and the verifier only counts it, so
+/// the first one stands in for the others.
+fn decode_known(record: Record<EncodedToken>, any_token: &mut Option<Token>) -> Result<Record, Problem> {
+    match (record, *any_token) {
+        (
+            Record::Kept(VerdictEvidence { index, nro, evidence, dropped, acknowledgements, .. }),
+            token @ Some(_),
+        ) => Ok(Record::Kept(VerdictEvidence { index, nro, evidence, dropped, token, acknowledgements })),
+        (record, _) => record.decode().inspect(|decoded| {
+            if let Record::Kept(evidence) = decoded {
+                *any_token = evidence.token;
+            }
+        }),
     }
 }
 
@@ -219,6 +295,34 @@ mod tests {
     }
 
     #[test]
+    fn a_token_is_verified_once_in_all_valid_copies() {
+        let (vectors, trust) = vectors("evidence_log.json");
+        let (honest, mut tokens) = (bytes(&vectors[0]["log"]), Vec::new());
+        // Each token is the cluster's, but the second one has moved to another leaf.
+        let tampered = rewrite_log(&honest, |record| {
+            if let Record::Kept(VerdictEvidence { token: Some(token), .. }) = record {
+                tokens.push(*token);
+                if let [first, _] = tokens[..] {
+                    *token = first;
+                }
+            }
+            None
+        });
+        assert!(tokens.len() > 2 && !verify_sequentially(&tampered, &trust).valid);
+        let (mut verified, all) = (VerifiedTokens::default(), tokens.len());
+        let copies = [(&tampered, all), (&tampered, all), (&honest, all), (&honest, 0), (&tampered, 1)];
+        for (index, (log, count)) in copies.into_iter().enumerate() {
+            let report = verify_copy(log.as_slice(), &trust, &mut verified, &|_, _| ()).unwrap();
+            assert_eq!(report, verify_sequentially(log, &trust), "copy {index}");
+            assert_eq!(std::mem::take(&mut verified.verification_count), count, "copy {index}");
+        }
+        for log in vectors.iter().map(|vector| bytes(&vector["log"])) {
+            let report = verify_copy(log.as_slice(), &trust, &mut verified, &|_, _| ()).unwrap();
+            assert_eq!(report, verify_sequentially(&log, &trust));
+        }
+    }
+
+    #[test]
     fn sections_and_spilling_change_no_report() {
         let (vectors, trust) = vectors("evidence_log.json");
         let mut logs: Vec<Vec<u8>> = vectors.iter().map(|vector| bytes(&vector["log"])).collect();
@@ -248,7 +352,7 @@ mod tests {
                 MemoryLimits { section_bytes: 1, max_leaves: 0 },
                 MemoryLimits { section_bytes: 1, max_leaves: 3 },
             ] {
-                let report = verify_with_limits(log.as_slice(), &trust, limits, &|_, _| ()).unwrap();
+                let report = verify_with_limits(log.as_slice(), &trust, limits, None, &|_, _| ()).unwrap();
                 assert_eq!(report, verify_sequentially(log, &trust), "log {index}");
             }
         }
