@@ -230,8 +230,11 @@ pub(super) fn event_conditions(
     mail: Option<String>,
     first_index: usize,
 ) -> (String, Vec<String>) {
+    // No index serves an expression. SQLite would prefer the owner's, which has the list's order, to the mail's.
+    let owner_column =
+        format!("{}{}", owner_column(owner, "sender"), if mail.is_some() { " || ''" } else { "" });
     let conditions = [
-        (owner_column(owner, "sender"), Some(owner.to_string().to_ascii_lowercase())),
+        (owner_column.as_str(), Some(owner.to_string().to_ascii_lowercase())),
         (if topic == Some("report") { "substr(stage, 1, 6)" } else { "stage" }, topic.map(str::to_owned)),
         ("mail", mail),
     ];
@@ -259,4 +262,32 @@ fn equalities<const N: usize>(
         .zip(first_index..)
         .map(|((column, value), index)| (format!(" AND {column} = ${index}"), value))
         .unzip()
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::Row as _;
+
+    use super::*;
+    use crate::testing::{Provider, address};
+
+    #[tokio::test]
+    async fn one_mails_events_are_read_by_its_id() {
+        let (_provider, gateway) = Provider::with_gateway().await;
+        let owners = [
+            AddressOrDomain::Address(address("anna@example.org")),
+            AddressOrDomain::Domain("example.org".into()),
+        ];
+        let lists = ["created <= 9 ORDER BY created DESC", "feed_number > 0 ORDER BY feed_number"];
+        for (owner, list) in owners.iter().flat_map(|owner| lists.map(|list| (owner, list))) {
+            for (mail, index) in [(Some("id".to_owned()), "(mail=?)"), (None, "api_events_by_")] {
+                let (clause, values) = event_conditions(owner, None, mail, 1);
+                let query =
+                    format!("EXPLAIN QUERY PLAN SELECT stage FROM api_events WHERE 1 = 1{clause} AND {list}");
+                let query = values.into_iter().fold(sqlx::query(&query), |query, value| query.bind(value));
+                let plan: String = gateway.store.database.fetch_all(query).await.unwrap()[0].get("detail");
+                assert!(plan.contains(index), "{owner}, {list}: {plan}");
+            }
+        }
+    }
 }
