@@ -8,6 +8,7 @@
 //! - The rows are a consistent snapshot. Files are written before the rows that refer to them, so none is missing.
 //! - `gateway.db` is renamed into place last: a backup that was interrupted has none, and is not restored.
 //! - A restore requires an empty database, and writes all rows in one transaction, after the files.
+//! - The files are synced together, before that rename or commit (`tests::files_are_synced_once_before_the_rows`).
 //! - No gateway starts on what a failed restore leaves.
 //! - Each is recorded in the journal first. A backup and a restore go on if that fails.
 
@@ -32,7 +33,7 @@ use crate::model::{Outage, parse_time};
 use crate::services::clusters::ClusterPool;
 use crate::services::journal::Action;
 use crate::storage::encryption_at_rest::StorageCipher;
-use crate::storage::files::Files;
+use crate::storage::files::{BulkWriter, Files};
 use crate::storage::store::snapshot::FileReference;
 use crate::storage::store::{Database, Store};
 
@@ -256,7 +257,7 @@ pub async fn expect_stopped(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Copies the files that `snapshot` names. A missing file is not reported if `live_database` no longer needs it.
+/// Copies and syncs the files that `snapshot` names. A missing file is reported unless `live_database` has dropped it.
 async fn copy_files(
     snapshot: &Database,
     from: &Files,
@@ -269,19 +270,25 @@ async fn copy_files(
         unencrypted_mails: snapshot.unencrypted_mails().await?,
         ..BackupSummary::default()
     };
+    let writer = BulkWriter::new(to);
     let copy = async |file: FileReference| {
         let Some(content) = from.read(&file.name).await? else { return anyhow::Ok(Some(file)) };
-        to.put(&file.name, content).await.map(|()| None)
+        writer.put(&file.name, content).await.map(|()| None)
     };
     // A draft may have been sent or discarded since the snapshot.
-    for name in snapshot.draft_file_names().await? {
-        let missing_file = copy(FileReference { name, exchange: String::new(), is_required: false }).await?;
-        summary.files += u64::from(missing_file.is_none());
-    }
+    let draft_files: Vec<_> = snapshot
+        .draft_file_names()
+        .await?
+        .into_iter()
+        .map(|name| FileReference { name, exchange: String::new(), is_required: false })
+        .collect();
+    let results: Vec<_> =
+        stream::iter(draft_files).map(&copy).buffered(MAX_CONCURRENT_COPIES).try_collect().await?;
+    summary.files += results.iter().filter(|missing_file| missing_file.is_none()).count() as u64;
     let mut last_exchange = String::new();
     loop {
         let files = snapshot.files_after(&last_exchange).await?;
-        let Some(last) = files.last() else { return Ok(summary) };
+        let Some(last) = files.last() else { break };
         last_exchange = last.exchange.clone();
         let results: Vec<_> =
             stream::iter(files).map(&copy).buffered(MAX_CONCURRENT_COPIES).try_collect().await?;
@@ -294,6 +301,8 @@ async fn copy_files(
             }
         }
     }
+    writer.sync().await?;
+    Ok(summary)
 }
 
 /// Saves the clusters' newest trust files in `to`, since a configured one may name only servers that no longer exist.

@@ -6,6 +6,7 @@
 //! - No name escapes the directory or the bucket's prefix (test `names_cannot_escape_the_root`).
 //! - Memory does not grow with a file: it is streamed.
 
+mod bulk_writer;
 mod directory;
 mod encrypted;
 mod s3;
@@ -19,6 +20,7 @@ use anyhow::{Context as _, ensure};
 use fairpost::spool::Spool;
 use tokio::task::spawn_blocking;
 
+pub(crate) use bulk_writer::BulkWriter;
 use directory::LocalDirectory;
 pub use encrypted::EncryptedFiles;
 pub(crate) use encrypted::EncryptingWriter;

@@ -1,5 +1,6 @@
 use super::*;
 use crate::delivery::gateway::Gateway;
+use crate::storage::store::snapshot::ROWS_PER_INSERT;
 use crate::testing::{Provider, files_containing, postgres, released_gateway, stored_file};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,4 +124,127 @@ async fn a_restore_by_another_tool_needs_a_database_and_loses_a_period() {
     let lost_period = Box::pin(after_restore(&config, None)).await.unwrap().unwrap();
     // The database's clock may have only whole seconds.
     assert!(lost_period.ended.plus(fairpost::Span::from_millis(1000)) > restored_at, "{lost_period:?}");
+}
+
+/// With this variable, the test below is the process that strace watches.
+const TRACED_DIRECTORY: &str = "FAIRPOST_TEST_TRACED_DIRECTORY";
+
+#[tokio::test]
+#[ignore = "system, ci: needs strace"]
+async fn files_are_synced_once_before_the_rows() {
+    if let Some(directory) = std::env::var_os(TRACED_DIRECTORY) {
+        let directory = Path::new(&directory);
+        let config = Config::read(&directory.join("gateway.toml")).unwrap();
+        Box::pin(save(&config, &directory.join("backup"))).await.unwrap();
+        let config = Config { data: directory.join("restored"), ..config };
+        Box::pin(restore(&config, &directory.join("backup"))).await.unwrap();
+        return;
+    }
+    let mut file_sync_counts = Vec::new();
+    for mail_count in [1, 10] {
+        let (provider, gateway) = Provider::with_gateway().await;
+        for number in 0..mail_count {
+            gateway.send_to_ben(&format!("Mail {number}")).await;
+        }
+        let trace = provider.folder.path().join("trace");
+        let status = std::process::Command::new("strace")
+            .args(["-f", "-y", "-e", "trace=/sync,/^open,/^rename,/^unlink,pwrite64", "-o"])
+            .args([&trace, &std::env::current_exe().unwrap()])
+            .args(["--ignored", "files_are_synced_once_before_the_rows"])
+            .env(TRACED_DIRECTORY, provider.folder.path())
+            .status();
+        assert!(status.unwrap().success());
+        let trace = fs::read_to_string(trace).unwrap();
+        let lines = |call: &str, path: &str| -> Vec<usize> {
+            let lines =
+                trace.lines().enumerate().filter(|(_, line)| line.contains(call) && line.contains(path));
+            lines.map(|(number, _)| number).collect()
+        };
+        let rename = lines("rename", "/backup/gateway.db");
+        // The restore's transaction is the last that writes to the log.
+        let commit = lines("pwrite64(", "/restored/gateway.db-wal");
+        for (files, completion) in [("/backup/files", rename), ("/restored/files", commit)] {
+            let (created, synced) = (lines("O_EXCL", &format!("{files}/sealed/")), lines("syncfs(", files));
+            assert_eq!((created.len(), synced.len()), (mail_count, 1), "{files}");
+            assert!(created.last() < synced.last() && synced.last() < completion.last(), "{files}");
+        }
+        file_sync_counts.push(lines("sync(", "/files").len());
+    }
+    assert_eq!(file_sync_counts[0], file_sync_counts[1], "no file has a sync of its own");
+}
+
+#[tokio::test]
+async fn a_repeated_restore_repairs_what_a_power_cut_has_left() {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let (provider, gateway) = Provider::with_gateway().await;
+    let mails = [gateway.send_to_ben("One").await, gateway.send_to_ben("Two").await];
+    let backup = provider.folder.path().join("backup");
+    Box::pin(save(&gateway.config, &backup)).await.unwrap();
+    let config = provider.config("data = 'restored'");
+    let names =
+        [mails[0].sealed_file(), mails[0].opening_file(), mails[1].sealed_file(), mails[1].opening_file()];
+    let saved = names.each_ref().map(|name| fs::read(backup.join("files").join(name)).unwrap());
+    let paths = names.map(|name| config.data.join("files").join(name));
+    let leftovers = [&saved[0][..], &saved[1][..100], &vec![0; saved[2].len()][..]].map(<[u8]>::to_vec);
+    for (path, content) in paths.iter().zip(leftovers) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    let intact_inode = paths[0].metadata().unwrap().ino();
+    Box::pin(restore(&config, &backup)).await.unwrap();
+    assert!(paths.each_ref().map(|path| fs::read(path).unwrap()) == saved);
+    assert_eq!(paths[0].metadata().unwrap().ino(), intact_inode, "an intact file is not written again");
+    assert_eq!(paths[3].metadata().unwrap().mode() & 0o777, 0o600);
+}
+
+/// Backs up and restores two full `INSERT`s and one more row, and four rows that fill half an `INSERT` each. Before the
+/// restore it runs `prepare_target`.
+async fn copy_many_rows(provider: &Provider, source: &str, target: &str, prepare_target: &str) -> Database {
+    let gateway = provider.gateway_with(source).await;
+    let rows = (0..=2 * ROWS_PER_INSERT).map(|number| format!("('{number}.example', {number})"));
+    let rows = rows.collect::<Vec<_>>().join(", ");
+    gateway.store.execute_sql(&format!("INSERT INTO directories (domain, answered) VALUES {rows}")).await;
+    let pool = gateway.store.database().pool();
+    for number in 0..4_u8 {
+        let insert = sqlx::query("INSERT INTO secrets (name, secret) VALUES ($1, $2)");
+        insert.bind(format!("large {number}")).bind(vec![number; 600_000]).execute(&*pool).await.unwrap();
+    }
+    let backup = provider.folder.path().join("backup");
+    Box::pin(save(&gateway.config, &backup)).await.unwrap();
+    let config = provider.config(&format!("{target}\ndata = 'restored'"));
+    let database = Database::open(&config.database()).await.unwrap();
+    sqlx::Executor::execute(&*database.pool(), prepare_target).await.unwrap();
+    Box::pin(restore(&config, &backup)).await.unwrap();
+    for (rows, expected) in [
+        ("directories WHERE domain = answered || '.example'", 2 * ROWS_PER_INSERT as i64 + 1),
+        ("secrets WHERE length(secret) = 600000", 4),
+    ] {
+        assert_eq!(count(&database, rows).await, expected, "{rows}");
+    }
+    database
+}
+
+async fn count(database: &Database, rows: &str) -> i64 {
+    sqlx::query_scalar(&format!("SELECT COUNT(*) FROM {rows}")).fetch_one(&*database.pool()).await.unwrap()
+}
+
+#[tokio::test]
+async fn no_row_is_lost_between_two_inserts() {
+    Box::pin(copy_many_rows(&Provider::new(), "", "", "SELECT 1")).await;
+}
+
+#[tokio::test]
+#[ignore = "system, ci: needs PostgreSQL"]
+async fn a_restore_inserts_hundreds_of_rows_or_a_megabyte_at_once() {
+    let (provider, server) = (Provider::new(), postgres::Server::start());
+    let postgresql = async |name| format!("database = '{}'", server.database(name).await);
+    let triggers = "CREATE TABLE inserts (target TEXT); CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql \
+                    AS 'BEGIN INSERT INTO inserts VALUES (TG_TABLE_NAME); RETURN NULL; END'; \
+                    CREATE TRIGGER note AFTER INSERT ON directories EXECUTE FUNCTION note(); \
+                    CREATE TRIGGER note AFTER INSERT ON secrets EXECUTE FUNCTION note()";
+    let (source, target) = (postgresql("source").await, postgresql("target").await);
+    let database = Box::pin(copy_many_rows(&provider, &source, &target, triggers)).await;
+    assert_eq!(count(&database, "inserts WHERE target = 'directories'").await, 3);
+    assert_eq!(count(&database, "inserts WHERE target = 'secrets'").await, 2);
 }

@@ -72,7 +72,7 @@ impl LocalDirectory {
     }
 
     /// Creates a directory at or below this one with mode 0700, and syncs its ancestors.
-    fn create_directory(&self, directory: &Path) -> io::Result<()> {
+    pub(super) fn create_directory(&self, directory: &Path) -> io::Result<()> {
         if directory.is_dir() {
             return Ok(());
         }

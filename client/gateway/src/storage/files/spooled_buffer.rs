@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, BufReader, Cursor, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufRead as _, BufReader, Cursor, Read, Seek, SeekFrom, Write};
 
 use age::stream::StreamReader;
 use fairpost::spool::Spool;
@@ -126,6 +126,15 @@ impl SpooledBuffer {
             Backing::Spool(spool) => spool.size(),
             Backing::File(file) | Backing::Staged(file) => Ok(file.metadata()?.len()),
             Backing::Lazy(file) => Ok(file.size),
+        }
+    }
+
+    /// Writes the rest into `file`, with as few system calls as its backing allows.
+    pub(super) fn write_to(&mut self, file: &mut File) -> io::Result<()> {
+        match &mut self.0 {
+            Backing::Memory(bytes) => file.write_all(bytes.fill_buf()?),
+            Backing::File(source) => io::copy(source, file).map(drop),
+            _ => io::copy(self, file).map(drop),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Copies all tables from one database into another, of either kind, for backup and restore.
 
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
@@ -7,12 +8,16 @@ use futures::TryStreamExt as _;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Executor as _, Row as _};
 
-use super::database::sqlite_address;
+use super::database::{Query, sqlite_address};
 use super::{Database, Result, journal, mails, schema};
 use crate::model::{certificate_file, evidence_file, opening_file, proof_file, sealed_file};
 
 /// How many mails' files are listed per page.
 const PAGE_SIZE: i64 = 1000;
+/// SQLite allows a statement 32,766 values, and so a table 160 columns.
+pub(crate) const ROWS_PER_INSERT: usize = 200;
+/// An `INSERT` ends early with the row that takes its values past this size.
+const BYTES_PER_INSERT: usize = 1 << 20;
 
 /// A gateway fills these just by running, so their rows do not prevent a restore.
 const HOUSEKEEPING_TABLES: [&str; 7] =
@@ -76,6 +81,7 @@ impl Database {
 
     /// The files of the next page of exchanges after `after`, ordered by exchange; empty at the end.
     pub(crate) async fn files_after(&self, after: &str) -> Result<Vec<FileReference>> {
+        const IS_IN_PAGE: &str = "exchange > $1 AND exchange <= $2";
         let pages = self.tables_of_mails().await?.iter().map(|table| {
             format!(
                 "SELECT exchange FROM (SELECT exchange FROM {table} WHERE exchange > $1 ORDER BY exchange LIMIT $2) \
@@ -83,29 +89,46 @@ impl Database {
             )
         });
         let query = &format!("{} ORDER BY exchange LIMIT $2", pages.collect::<Vec<_>>().join(" UNION "));
+        let exchanges: Vec<String> = self.exchanges(sqlx::query(query).bind(after).bind(PAGE_SIZE)).await?;
+        let Some(last) = exchanges.last() else { return Ok(Vec::new()) };
+        let (mails, links, received_proofs) = (
+            format!("SELECT * FROM mails WHERE {IS_IN_PAGE}"),
+            format!("SELECT exchange FROM deliveries WHERE {IS_IN_PAGE} AND recipient <> $3"),
+            format!("SELECT exchange FROM received_mails WHERE {IS_IN_PAGE} AND decided IS NOT NULL"),
+        );
+        let mails = self.fetch_all(sqlx::query(&mails).bind(after).bind(last)).await?;
+        let mails = mails.iter().map(mails::read_without_subject).collect::<Result<Vec<_>>>()?;
+        let mails: HashMap<_, _> = mails.iter().map(|mail| (&mail.exchange, mail)).collect();
+        let links: HashSet<String> =
+            self.exchanges(sqlx::query(&links).bind(after).bind(last).bind(super::erasures::NOBODY)).await?;
+        let received_proofs: HashSet<String> = match self.has_registers().await? {
+            true => self.exchanges(sqlx::query(&received_proofs).bind(after).bind(last)).await?,
+            false => HashSet::new(),
+        };
         let mut files = Vec::new();
-        for row in self.fetch_all(sqlx::query(query).bind(after).bind(PAGE_SIZE)).await? {
-            let exchange: String = row.try_get("exchange")?;
+        for exchange in &exchanges {
             let mut add = |name, is_required| {
                 files.push(FileReference { name, exchange: exchange.clone(), is_required })
             };
-            let mail =
-                self.fetch_optional(sqlx::query("SELECT * FROM mails WHERE exchange = $1").bind(&exchange));
-            let mail = mail.await?.as_ref().map(mails::read_without_subject).transpose()?;
-            let sender_keeps_content = mail.as_ref().is_some_and(|mail| !mail.is_archived);
-            if sender_keeps_content || self.has_link(&exchange).await? {
-                add(sealed_file(&exchange), true);
+            let mail = mails.get(exchange);
+            let sender_keeps_content = mail.is_some_and(|mail| !mail.is_archived);
+            if sender_keeps_content || links.contains(exchange) {
+                add(sealed_file(exchange), true);
             }
             if sender_keeps_content {
-                add(opening_file(&exchange), false);
+                add(opening_file(exchange), false);
             }
-            if mail.as_ref().is_none_or(|mail| mail.stage.is_end()) {
-                add(proof_file(&exchange), mail.is_some() || self.has_received_proof(&exchange).await?);
-                add(certificate_file(&exchange), false);
-                add(evidence_file(&exchange), false);
+            if mail.is_none_or(|mail| mail.stage.is_end()) {
+                add(proof_file(exchange), mail.is_some() || received_proofs.contains(exchange));
+                add(certificate_file(exchange), false);
+                add(evidence_file(exchange), false);
             }
         }
         Ok(files)
+    }
+
+    async fn exchanges<C: FromIterator<String>>(&self, query: Query<'_>) -> Result<C> {
+        self.fetch_all(query).await?.iter().map(|row| row.try_get::<String, _>("exchange")).collect()
     }
 
     /// Whether a file that a snapshot requires is required here too: its mail may have been archived or removed since.
@@ -150,6 +173,12 @@ struct Table {
     columns: Vec<(String, String)>,
 }
 
+impl Table {
+    fn column_names(&self) -> String {
+        self.columns.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
+    }
+}
+
 /// The tables as an SQLite database declares them, so that no list here can fall behind the migrations.
 async fn tables(sqlite: &Database) -> Result<Vec<Table>> {
     let names =
@@ -186,30 +215,67 @@ pub(crate) async fn copy(from: &Database, to: &Database, schema_source: &Databas
 }
 
 async fn copy_table(table: &Table, from: &mut AnyConnection, to: &mut AnyConnection) -> Result<()> {
-    let names = table.columns.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
-    let placeholders =
-        (1..=table.columns.len()).map(|index| format!("${index}")).collect::<Vec<_>>().join(", ");
-    let select = format!("SELECT {names} FROM {}", table.name);
-    let on_conflict = if table.name == journal::TABLE { " ON CONFLICT DO NOTHING" } else { "" };
-    let insert = format!("INSERT INTO {} ({names}) VALUES ({placeholders}){on_conflict}", table.name);
+    let select = format!("SELECT {} FROM {}", table.column_names(), table.name);
     let mut rows = sqlx::query(&select).fetch(from);
+    let (mut values, mut bytes) = (Vec::new(), 0);
     while let Some(row) = rows.try_next().await? {
-        bind_row(sqlx::query(&insert), table, &row)?.execute(&mut *to).await?;
+        for (index, (_, kind)) in table.columns.iter().enumerate() {
+            let value = Value::read(&row, index, kind)?;
+            bytes += value.size();
+            values.push(value);
+        }
+        if values.len() >= ROWS_PER_INSERT * table.columns.len() || bytes >= BYTES_PER_INSERT {
+            insert(table, std::mem::take(&mut values), to).await?;
+            bytes = 0;
+        }
     }
-    Ok(())
+    if values.is_empty() { Ok(()) } else { insert(table, values, to).await }
 }
 
-fn bind_row<'q>(
-    mut query: super::database::Query<'q>,
-    table: &Table,
-    row: &AnyRow,
-) -> Result<super::database::Query<'q>> {
-    for (index, (_, kind)) in table.columns.iter().enumerate() {
-        query = match kind.as_str() {
-            "BIGINT" => query.bind(row.try_get::<Option<i64>, _>(index)?),
-            "BLOB" => query.bind(row.try_get::<Option<Vec<u8>>, _>(index)?),
-            _ => query.bind(row.try_get::<Option<String>, _>(index)?),
-        };
+/// Inserts whole rows with one statement.
+async fn insert(table: &Table, values: Vec<Value>, to: &mut AnyConnection) -> Result<()> {
+    // SQLite searches all numbered placeholders for each one that is bound.
+    let is_sqlite = to.backend_name() == "SQLite";
+    let placeholders: Vec<_> = (1..=values.len())
+        .map(|number| if is_sqlite { "?".to_owned() } else { format!("${number}") })
+        .collect();
+    let rows: Vec<_> = placeholders.chunks(table.columns.len()).map(|row| row.join(", ")).collect();
+    let on_conflict = if table.name == journal::TABLE { " ON CONFLICT DO NOTHING" } else { "" };
+    let statement = format!(
+        "INSERT INTO {} ({}) VALUES ({}){on_conflict}",
+        table.name,
+        table.column_names(),
+        rows.join("), (")
+    );
+    let query = values.into_iter().fold(sqlx::query(&statement), |query, value| match value {
+        Value::Number(number) => query.bind(number),
+        Value::Bytes(bytes) => query.bind(bytes),
+        Value::Text(text) => query.bind(text),
+    });
+    query.execute(to).await.map(drop)
+}
+
+/// PostgreSQL needs the type of a NULL too.
+enum Value {
+    Number(Option<i64>),
+    Bytes(Option<Vec<u8>>),
+    Text(Option<String>),
+}
+
+impl Value {
+    fn read(row: &AnyRow, index: usize, kind: &str) -> Result<Self> {
+        Ok(match kind {
+            "BIGINT" => Self::Number(row.try_get(index)?),
+            "BLOB" => Self::Bytes(row.try_get(index)?),
+            _ => Self::Text(row.try_get(index)?),
+        })
     }
-    Ok(query)
+
+    fn size(&self) -> usize {
+        match self {
+            Self::Number(_) => size_of::<i64>(),
+            Self::Bytes(bytes) => bytes.as_ref().map_or(0, Vec::len),
+            Self::Text(text) => text.as_ref().map_or(0, String::len),
+        }
+    }
 }
