@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each part's tests use what they need")]
 
 pub(crate) mod mime;
+pub(crate) mod slow_service;
 pub(crate) mod smtp;
 
 use std::collections::BTreeMap;

@@ -18,6 +18,7 @@ use fairpost::{Timestamp, trust};
 use fairpost_proto::ids::ClusterId;
 use serde::Serialize;
 
+use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::model::{AddressOrDomain, Mail, MailObject, spreadsheet_cell};
@@ -86,18 +87,14 @@ pub async fn export(
         let mails = store.mails_of(owner, filter, cursor, PAGE_SIZE).await?;
         let Some(last) = mails.last() else { break };
         cursor = Some((millis(last.created), last.id.clone()));
-        for mail in &mails {
-            Box::pin(export.add_sent(mail)).await?;
-        }
+        Box::pin(export.add_sent(&mails)).await?;
     }
     let mut cursor = None;
     loop {
         let mails = store.received_by(owner, filter, cursor).await?;
         let Some(last) = mails.last() else { break };
         cursor = Some((millis(last.created), last.exchange.clone()));
-        for mail in &mails {
-            Box::pin(export.add_received(mail)).await?;
-        }
+        Box::pin(export.add_received(&mails)).await?;
     }
     export.finish()
 }
@@ -116,17 +113,21 @@ pub async fn export_mails(
 ) -> anyhow::Result<ExportSummary> {
     crate::delivery::received::enter_unchecked(gateway).await?;
     let mut export = Export::begin(gateway, includes_content, directory)?;
-    for exchange in exchanges {
-        let sent_mail = gateway.store.mail_by_exchange(exchange).await?;
-        if let Some(mail) = &sent_mail {
-            Box::pin(export.add_sent(mail)).await?;
+    for page in exchanges.chunks(PAGE_SIZE as usize) {
+        let (mut sent_mails, mut received_mails) = (Vec::new(), Vec::new());
+        for exchange in page {
+            let sent_mail = gateway.store.mail_by_exchange(exchange).await?;
+            if let Some(mail) = gateway.store.received(exchange).await?
+                && sent_mail
+                    .as_ref()
+                    .is_none_or(|sent_mail| sent_mail.is_archived && includes_content && mail.has_letter())
+            {
+                received_mails.push(mail);
+            }
+            sent_mails.extend(sent_mail);
         }
-        if let Some(mail) = gateway.store.received(exchange).await?
-            && sent_mail
-                .is_none_or(|sent_mail| sent_mail.is_archived && includes_content && mail.has_letter())
-        {
-            Box::pin(export.add_received(&mail)).await?;
-        }
+        Box::pin(export.add_sent(&sent_mails)).await?;
+        Box::pin(export.add_received(&received_mails)).await?;
     }
     export.finish()
 }
@@ -173,13 +174,20 @@ impl<'e> Export<'e> {
         })
     }
 
-    async fn add_sent(&mut self, mail: &Mail) -> anyhow::Result<()> {
-        let name = directory_name(mail.created, &mail.id);
-        let files = Box::pin(evidence_files(self.gateway, mail, self.includes_content)).await;
-        let written_files = self.write_files(&name, &mail.exchange, files).await?;
-        let row = index_row(mail, self.includes_content, name, &written_files);
-        self.summary.mails += 1;
-        Ok(self.index.write_record(row.iter().map(|cell| spreadsheet_cell(cell)))?)
+    async fn add_sent(&mut self, mails: &[Mail]) -> anyhow::Result<()> {
+        let (gateway, includes_content) = (self.gateway, self.includes_content);
+        for group in mails.chunks(concurrently::MAX_JOBS) {
+            let files =
+                concurrently::map(group, |mail| evidence_files(gateway, mail, includes_content)).await;
+            for (mail, files) in group.iter().zip(files) {
+                let name = directory_name(mail.created, &mail.id);
+                let written_files = self.write_files(&name, &mail.exchange, files).await?;
+                let row = index_row(mail, includes_content, name, &written_files);
+                self.summary.mails += 1;
+                self.index.write_record(row.iter().map(|cell| spreadsheet_cell(cell)))?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes a mail's files into the subdirectory `name`, and the trust file of its proof. Returns those that exist.

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use fairpost::SealedMail;
 use tokio::task::spawn_blocking;
 
+use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 use crate::model::{
     Mail, MailForPickup, ReceivedMail, Stage, Task, TimelineEventKind, random_id, sealed_file,
@@ -143,9 +144,12 @@ pub(crate) async fn recover_lost(gateway: &Gateway) -> anyhow::Result<()> {
     if store.database().recently_lost_periods().await?.is_empty() {
         return Ok(());
     }
-    for orphan in store.orphans().await? {
-        let Some(file) = store.files().read_usable(&sealed_file(&orphan.exchange)).await? else { continue };
-        let Ok(sealed) = spawn_blocking(|| SealedMail::read(file)).await? else { continue };
+    let orphans = store.orphans().await?;
+    concurrently::try_map(&orphans, |orphan| async move {
+        let Some(file) = store.files().read_usable(&sealed_file(&orphan.exchange)).await? else {
+            return Ok(());
+        };
+        let Ok(sealed) = spawn_blocking(|| SealedMail::read(file)).await? else { return Ok(()) };
         let terms = sealed.terms();
         if config.is_customer(&terms.recipient.address)
             && !config.is_customer(&terms.sender.address)
@@ -154,6 +158,8 @@ pub(crate) async fn recover_lost(gateway: &Gateway) -> anyhow::Result<()> {
         {
             Box::pin(store_inbound(gateway, &cluster.name, sealed)).await?;
         }
-    }
-    Ok(())
+        anyhow::Ok(())
+    })
+    .await
+    .map(drop)
 }

@@ -4,6 +4,7 @@ use anyhow::Context as _;
 use fairpost::Proof;
 
 use super::{Export, Files, PROOF_FILE, create_index, directory_name};
+use crate::common::concurrently;
 use crate::delivery::answer::{RecipientAgent, documents};
 use crate::delivery::evidence::inbound;
 use crate::model::{ReceivedMail, ReceivedObject, spreadsheet_cell};
@@ -14,9 +15,19 @@ const COLUMNS: [&str; 9] =
     ["id", "from", "to", "stage", "submitted", "deadline", "decided", "directory", "files"];
 
 impl Export<'_> {
-    pub(super) async fn add_received(&mut self, mail: &ReceivedMail) -> anyhow::Result<()> {
+    pub(super) async fn add_received(&mut self, mails: &[ReceivedMail]) -> anyhow::Result<()> {
+        let (agent, includes_content) = (&RecipientAgent::new(self.gateway), self.includes_content);
+        for group in mails.chunks(concurrently::MAX_JOBS) {
+            let files = concurrently::map(group, |mail| files(agent, mail, includes_content)).await;
+            for (mail, files) in group.iter().zip(files) {
+                self.write_received(mail, files).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_received(&mut self, mail: &ReceivedMail, files: Files) -> anyhow::Result<()> {
         let name = directory_name(mail.created, &mail.exchange);
-        let files = Box::pin(files(&RecipientAgent::new(self.gateway), mail, self.includes_content)).await;
         let written_files = self.write_files(&format!("{DIRECTORY}/{name}"), &mail.exchange, files).await?;
         let row = [
             mail.exchange.clone(),

@@ -140,9 +140,7 @@ impl Remove {
             gateway.store.expect_own_files().await?;
             let action = Action::new("customer remove", address).option("--former", self.account.former);
             action.flag("--force", self.force).flag("--yes", true).record(store.database()).await?;
-            for name in &orphaned_files {
-                gateway.store.files().remove(name).await?;
-            }
+            gateway.store.files().remove_all(&orphaned_files).await?;
             gateway.store.erase_in(address, ownership_period).await?;
         }
         let clusters = gateway.clusters.iter().map(|cluster| Retention {

@@ -43,6 +43,7 @@ use fairpost_mime::mime::FileList;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
+use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 pub use crate::model::WaivedAuthFactor;
 use crate::model::{
@@ -60,6 +61,11 @@ pub(crate) use sender_options::MISSING_NUMBER_MESSAGE;
 pub use sender_options::{MailOptionName, RequestedOptions};
 pub(crate) use sms_tag::SmsTag;
 use validation::ValidatedMail;
+
+/// Half of the scans that can run at once, so that other requests find the scanner free.
+pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
+/// Larger mails wait for the processor rather than for a service, and each takes temporary files of its size.
+const MAX_CONCURRENT_COPY_BYTES: u64 = 16 << 20;
 
 /// A mail that a customer wants certified, for one recipient.
 #[derive(Debug)]
@@ -309,6 +315,28 @@ pub(crate) async fn find_card(gateway: &Gateway, recipient: &Address) -> anyhow:
     }
     let Some(identity) = gateway.customers.existing(recipient).await? else { return Ok(None) };
     Ok(Some(Card::parse(&identity.card(now)?)?).filter(is_trusted))
+}
+
+pub(crate) fn needs_directory_query(gateway: &Gateway, recipient: &Address) -> bool {
+    !gateway.config.is_customer(recipient) && gateway.cards.needs_query(recipient)
+}
+
+/// Fills the cache of cards, so that the mails to these recipients don't wait for their key directories in turn.
+pub(crate) async fn prefetch_cards(gateway: &Gateway, recipients: &[Address]) {
+    concurrently::map(recipients, |recipient| async move {
+        if needs_directory_query(gateway, recipient) {
+            // A failure is cached too, and reported with the recipient's mail.
+            drop(find_card(gateway, recipient).await);
+        }
+    })
+    .await;
+}
+
+/// How many copies of a mail of this size one request submits at once, since each waits for the scanner and the files.
+pub(crate) fn max_concurrent_copies(bytes: u64) -> usize {
+    usize::try_from(MAX_CONCURRENT_COPY_BYTES / bytes.max(1))
+        .unwrap_or(usize::MAX)
+        .clamp(1, MAX_CONCURRENT_COPIES)
 }
 
 /// Who can sign the receipt.

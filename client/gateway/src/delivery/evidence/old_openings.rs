@@ -3,6 +3,7 @@
 use fairpost::Timestamp;
 
 use super::certificate_pdf::embeds_opening;
+use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 use crate::model::Stage;
 
@@ -17,7 +18,7 @@ pub(crate) async fn remove_old_openings(gateway: &Gateway, now: Timestamp) -> an
         if mails.is_empty() {
             return Ok(());
         }
-        for mail in &mails {
+        concurrently::try_map(&mails, |mail| async move {
             files.remove(&mail.opening_file()).await?;
             if mail.stage != Stage::Accepted
                 && let Some(pdf) = files.read_intact(&mail.certificate_file()).await?
@@ -25,7 +26,9 @@ pub(crate) async fn remove_old_openings(gateway: &Gateway, now: Timestamp) -> an
             {
                 files.remove(&mail.certificate_file()).await?;
             }
-        }
+            anyhow::Ok(())
+        })
+        .await?;
         store.mark_openings_removed(mails).await?;
     }
 }

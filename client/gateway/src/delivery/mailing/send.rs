@@ -1,4 +1,5 @@
-//! Certifies a mailing's rows, one after the other, so that it works on one letter at a time.
+//! Certifies a mailing's rows, one after the other, so that it works on one letter at a time. A row that has to
+//! query a key directory does that for the next rows too.
 //!
 //! A row's task queues the next row whatever comes of its own, so a failing row holds up no other. The task may run any
 //! number of times, also at once: the store takes only one mail for a row.
@@ -9,8 +10,10 @@
 use fairpost::{Address, Span, Timestamp};
 use tokio::task::spawn_blocking;
 
+use crate::common::concurrently;
 use crate::delivery::certify_mail::{
     Letter, LetterFile, Mailbox, RequestedOptions, SubmissionRejection, SubmittedMail, certify,
+    needs_directory_query, prefetch_cards,
 };
 use crate::delivery::gateway::Gateway;
 use crate::model::mailing::{CommonLetter, MAX_IN_FLIGHT, Mailing, Row, UnsentReason, held_until};
@@ -49,6 +52,11 @@ pub(crate) async fn send_row(
             if let Some(newest) = queued_times.iter().max().filter(|_| queued_times.len() >= MAX_IN_FLIGHT) {
                 let delay_millis = (now.distance(*newest).millis() / 20).clamp(50, 5000);
                 return Ok(TaskOutcome::Again(now.plus(Span::from_millis(delay_millis))));
+            }
+            if needs_directory_query(gateway, &row.recipient) {
+                let recipients =
+                    store.waiting_recipients(mailing_id, row_number, concurrently::MAX_JOBS).await?;
+                Box::pin(prefetch_cards(gateway, &recipients)).await;
             }
             Box::pin(certify_or_mark_unsent(gateway, &mailing, &row)).await
         }

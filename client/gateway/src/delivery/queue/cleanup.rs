@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use super::{follow_received, lost_mails};
+use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{clock, evidence, received, retention};
 use crate::model::Mail;
@@ -156,13 +157,14 @@ async fn archive_received(gateway: &Gateway, cutoff: Timestamp, now: Timestamp) 
             return Ok(archived);
         }
         store.database().expect_known_schema().await?;
-        for mail in &mails {
+        concurrently::try_map(&mails, |mail| async move {
             // Both copy what the evidence needs out of the files that are about to be deleted.
             if evidence::inbound::stored_proof(gateway, &mail.exchange).await?.is_none() {
                 follow_received::load_header(gateway, mail).await?;
             }
-            store.archive_received(&mail.exchange).await?;
-        }
+            store.archive_received(&mail.exchange).await
+        })
+        .await?;
         archived += mails.len();
     }
 }
@@ -176,12 +178,13 @@ async fn archive(gateway: &Gateway, cutoff: Timestamp, now: Timestamp) -> anyhow
             return Ok((archived, skipped));
         }
         store.database().expect_known_schema().await?;
-        for mail in &mails {
-            let archiving = async {
-                preserve_evidence(gateway, mail).await.context("that could destroy evidence")?;
-                store.archive(mail, gateway.config.retention_in_force(Setting::KeepReferences) > 0).await
-            };
-            match archiving.await {
+        let results = concurrently::map(&mails, |mail| async move {
+            preserve_evidence(gateway, mail).await.context("that could destroy evidence")?;
+            store.archive(mail, gateway.config.retention_in_force(Setting::KeepReferences) > 0).await
+        })
+        .await;
+        for (mail, result) in mails.iter().zip(results) {
+            match result {
                 Ok(()) => archived += 1,
                 Err(error) => {
                     tracing::error!(mail = mail.id, "not archiving a mail: {error:#}");

@@ -8,6 +8,7 @@ use fairpost::{Address, Span, Timestamp};
 use fairpost_mime::dsn::Cause;
 use sha2::{Digest as _, Sha256};
 
+use crate::common::concurrently;
 use crate::common::idn::display_address;
 use crate::config::MAX_ATTACHED_BYTES;
 use crate::delivery::evidence::SenderCertificate;
@@ -34,15 +35,24 @@ pub(super) async fn notify_senders(gateway: &Gateway) -> anyhow::Result<()> {
             .iter()
             .any(|(from, until)| *from <= created.plus(MAX_RESTART_DURATION) && created <= until)
     };
-    let mut first_error = None;
-    for orphan in store.orphans().await? {
+    let orphans = store.orphans().await?;
+    let unnotified = concurrently::try_map(&orphans, |orphan| async move {
         let sender = orphan.from.as_deref().and_then(|from| Address::parse(from).ok());
         // Other providers' mails are theirs to report, and a domain's new owner must not learn of the former one's.
         if let Some((sender, created)) = sender.zip(orphan.created.filter(is_lost))
             && gateway.config.is_customer(&sender)
             && !store.files().exists(&orphan.notified_marker()).await?
             && store.ownership_period(domain(&sender), 0).await?.from <= created
-            && let Err(error) = Box::pin(notify_once(gateway, &orphan, &sender, created)).await
+        {
+            return Ok(Some((orphan, sender, created)));
+        }
+        anyhow::Ok(None)
+    })
+    .await?;
+    let mut first_error = None;
+    for unnotified_mail in unnotified {
+        if let Some((orphan, sender, created)) = unnotified_mail
+            && let Err(error) = Box::pin(notify_once(gateway, orphan, &sender, created)).await
         {
             if gateway.relay.is_unavailable() {
                 return Err(error);

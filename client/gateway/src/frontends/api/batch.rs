@@ -7,6 +7,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use fairpost::address;
+use futures::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -95,20 +97,45 @@ async fn send_missing(
         Box::pin(certify_mail::check(&api.gateway, submission, unchecked_count))
             .await
             .map_err(rejection_problem)?;
-    }
-    let mut is_replay = true;
-    for (index, slot) in mails.iter_mut().enumerate() {
-        if slot.is_some() {
-            continue;
+        // Only now, so that a mail that is refused for everybody causes no more queries.
+        if recipients.len() == 1 {
+            let to = missing_indexes.iter().filter_map(|index| address::read(request.to.get(*index)?).ok());
+            let to: Vec<_> = to.collect();
+            Box::pin(certify_mail::prefetch_cards(&api.gateway, &to)).await;
         }
-        let mut submission = compose_submission(api, key, &mut request, index, seed_and_time).await?;
-        submission.key = idempotency_key(key, headers);
-        submission.requested.api_key = Some(key.id.clone());
-        let (mail, repetition) =
-            Box::pin(certify_mail::submit(&api.gateway, submission)).await.map_err(rejection_problem)?;
-        is_replay &= repetition.is_some();
-        *slot = Some(MailObject::for_submission(&mail, repetition));
-        sent_mails.push(mail);
+    }
+    let (mut is_replay, mut unsent_indexes) = (true, missing_indexes.as_slice());
+    // The first mail goes alone: if the scanner refuses the content, that stops the batch after one scan.
+    let mut group_size = 1;
+    while !unsent_indexes.is_empty() {
+        let group;
+        (group, unsent_indexes) = unsent_indexes.split_at(group_size.min(unsent_indexes.len()));
+        let mut submissions = Vec::new();
+        for &index in group {
+            let mut submission = compose_submission(api, key, &mut request, index, seed_and_time).await?;
+            submission.key = idempotency_key(key, headers);
+            submission.requested.api_key = Some(key.id.clone());
+            group_size =
+                certify_mail::max_concurrent_copies(submission.mail.size().map_err(Problem::internal)?);
+            submissions.push(Box::pin(certify_mail::submit(&api.gateway, submission)));
+        }
+        // All run to their end, so that a problem names every mail that was sent.
+        let (results, mut first_rejection) = (join_all(submissions).await, None);
+        for (&index, result) in group.iter().zip(results) {
+            match result {
+                Ok((mail, repetition)) => {
+                    is_replay &= repetition.is_some();
+                    if let Some(slot) = mails.get_mut(index) {
+                        *slot = Some(MailObject::for_submission(&mail, repetition));
+                    }
+                    sent_mails.push(mail);
+                }
+                Err(rejection) => first_rejection = first_rejection.or(Some(rejection)),
+            }
+        }
+        if let Some(rejection) = first_rejection {
+            return Err(rejection_problem(rejection));
+        }
     }
     let batch = Batch { mails: mails.into_iter().flatten().collect() };
     Ok(ApiResponse::new(StatusCode::CREATED, None, &batch)?.with_replay_flag(is_replay))

@@ -15,6 +15,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use smtp_proto::request::receiver::DataReceiver;
 use smtp_proto::{AUTH_CRAM_MD5, Error as Fault, MAIL_SMTPUTF8, Request};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -24,7 +25,7 @@ use super::raw_path::RawPath;
 use super::reply::Reply;
 use super::{Settings, bounce, connector, inbound, submission};
 use crate::common::metrics;
-use crate::delivery::certify_mail::SubmissionRejection;
+use crate::delivery::certify_mail::{SubmissionRejection, max_concurrent_copies};
 use crate::delivery::gateway::Gateway;
 use crate::services::smtp::OriginalClient;
 use crate::storage::files::SpooledBuffer;
@@ -347,32 +348,40 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 return Ok(());
             }
         };
-        for (index, to) in envelope.to.iter().enumerate() {
-            // The last recipient needs no copy.
-            let copy = if index + 1 < envelope.to.len() { mail.copy() } else { Ok(mem::take(&mut mail)) };
-            let reply = match copy {
-                Ok(copy) => {
-                    Box::pin(dispatch_mail(
-                        &self.gateway,
-                        self.listener_kind,
-                        self.is_logged_in,
-                        &envelope,
-                        to,
-                        copy,
-                    ))
-                    .await
-                }
-                Err(error) => insufficient_storage(&error),
-            };
-            tracing::info!(
-                queue = envelope.client.queue_id(),
-                code = reply.code,
-                status = reply.status,
-                answer = reply.text,
-                "sent the LMTP reply for a submitted mail"
-            );
-            self.queue_final_reply(&reply);
-            // Send this recipient's reply now, since the next recipient may take a while.
+        let group_size = match self.listener_kind {
+            ListenerKind::Inbound => 1,
+            _ => mail.size().map_or(1, max_concurrent_copies),
+        };
+        let (gateway, envelope) = (&Arc::clone(&self.gateway), &envelope);
+        let (listener_kind, is_logged_in) = (self.listener_kind, self.is_logged_in);
+        let mut remaining_count = envelope.to.len();
+        for group in envelope.to.chunks(group_size) {
+            let mut deliveries = Vec::new();
+            for to in group {
+                remaining_count -= 1;
+                // The last recipient needs no copy.
+                let copy = if remaining_count > 0 { mail.copy() } else { Ok(mem::take(&mut mail)) };
+                deliveries.push(async move {
+                    match copy {
+                        Ok(copy) => {
+                            Box::pin(dispatch_mail(gateway, listener_kind, is_logged_in, envelope, to, copy))
+                                .await
+                        }
+                        Err(error) => insufficient_storage(&error),
+                    }
+                });
+            }
+            for reply in join_all(deliveries).await {
+                tracing::info!(
+                    queue = envelope.client.queue_id(),
+                    code = reply.code,
+                    status = reply.status,
+                    answer = reply.text,
+                    "sent the LMTP reply for a submitted mail"
+                );
+                self.queue_final_reply(&reply);
+            }
+            // Send these replies now, since the next recipients may take a while.
             self.flush().await?;
         }
         Ok(())

@@ -21,6 +21,7 @@ use super::replacement::{self, Replacements};
 use super::search::Search;
 use super::visit::{PageResult, User};
 use super::{documents, export};
+use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::model::{Mail, Stage};
@@ -73,41 +74,20 @@ impl<'a> Archive<'a> {
     pub(super) async fn add(&mut self, mails: &[Mail], attention_ids: &[String]) -> anyhow::Result<()> {
         let user = self.user;
         let replacements = Replacements::read(user, mails).await?;
-        for mail in mails {
-            let mut mail_files =
-                MailFiles { user, mail, files: Vec::new(), remarks: Vec::new(), has_letter: false };
-            let certificate = Box::pin(mail_files.add_certificate()).await;
-            let name = self.write(&mut mail_files, certificate, "portal-zip-missing").await?;
-            let content = Box::pin(mail_files.add_content()).await;
-            self.write(&mut mail_files, content, "portal-zip-content-missing").await?;
-            mail_files
-                .remarks
-                .extend(replacements.of(mail).iter().map(|copy| replacement::remark(user, copy)));
-            let row = export::row(user, mail, attention_ids, &[name, mail_files.remarks.join(" | ")]);
-            self.index_csv.write_all(&export::csv_lines(user, vec![row])?)?;
+        for group in mails.chunks(concurrently::MAX_JOBS) {
+            for mail_files in concurrently::map(group, |mail| MailFiles::collect(user, mail)).await {
+                let MailFiles { mail, files, mut remarks, certificate_name, missing_count, .. } = mail_files;
+                let time = user.local_time(mail.decided.unwrap_or(mail.created)).datetime();
+                for (name, file) in files {
+                    self.zip.add(&name, time, file).await?;
+                }
+                self.missing_count += missing_count;
+                remarks.extend(replacements.of(mail).iter().map(|copy| replacement::remark(user, copy)));
+                let row = export::row(user, mail, attention_ids, &[certificate_name, remarks.join(" | ")]);
+                self.index_csv.write_all(&export::csv_lines(user, vec![row])?)?;
+            }
         }
         Ok(())
-    }
-
-    /// Moves the collected files into the ZIP file. If `result` is an error, adds a remark for `index.csv` and returns
-    /// the default value.
-    async fn write<T: Default>(
-        &mut self,
-        mail_files: &mut MailFiles<'_>,
-        result: anyhow::Result<T>,
-        failure_text_id: &str,
-    ) -> anyhow::Result<T> {
-        let time =
-            self.user.local_time(mail_files.mail.decided.unwrap_or(mail_files.mail.created)).datetime();
-        for (name, file) in std::mem::take(&mut mail_files.files) {
-            self.zip.add(&name, time, file).await?;
-        }
-        Ok(result.unwrap_or_else(|error| {
-            tracing::warn!(mail = mail_files.mail.id, "a ZIP file lacks evidence: {error:#}");
-            self.missing_count += 1;
-            mail_files.add_remark(failure_text_id);
-            T::default()
-        }))
     }
 
     pub(super) async fn finish(self) -> anyhow::Result<()> {
@@ -133,19 +113,46 @@ struct MailFiles<'r> {
     remarks: Vec<String>,
     /// Whether a certificate with the unaccepted letter has been added.
     has_letter: bool,
+    /// Empty without a delivery certificate.
+    certificate_name: String,
+    missing_count: u64,
 }
 
-impl MailFiles<'_> {
+impl<'r> MailFiles<'r> {
+    async fn collect(user: &'r User, mail: &'r Mail) -> Self {
+        let mut mail_files = Self {
+            user,
+            mail,
+            files: Vec::new(),
+            remarks: Vec::new(),
+            has_letter: false,
+            certificate_name: String::new(),
+            missing_count: 0,
+        };
+        if let Err(error) = Box::pin(mail_files.add_certificate()).await {
+            mail_files.add_failure(&error, "portal-zip-missing");
+        }
+        if let Err(error) = Box::pin(mail_files.add_content()).await {
+            mail_files.add_failure(&error, "portal-zip-content-missing");
+        }
+        mail_files
+    }
+
+    fn add_failure(&mut self, error: &anyhow::Error, text_id: &str) {
+        tracing::warn!(mail = self.mail.id, "a ZIP file lacks evidence: {error:#}");
+        self.missing_count += 1;
+        self.add_remark(text_id);
+    }
+
     fn add_remark(&mut self, text_id: &str) {
         self.remarks.push(self.user.translate(text_id));
     }
 
-    /// Returns the certificate's file name, which is empty for a mail without an outcome.
-    async fn add_certificate(&mut self) -> anyhow::Result<String> {
+    async fn add_certificate(&mut self) -> anyhow::Result<()> {
         let Self { user, mail, .. } = *self;
         if !mail.stage.is_end() {
             self.add_remark("portal-zip-open");
-            return Ok(String::new());
+            return Ok(());
         }
         let pdf = match Box::pin(evidence::certificate(user.gateway(), mail)).await? {
             Some(certificate) if certificate.discloses_letter => {
@@ -158,7 +165,8 @@ impl MailFiles<'_> {
         let name = documents::file_name(user, mail, "certificate", "pdf");
         self.files
             .push((name.clone(), ZipEntry::read(pdf.context("its proof is missing or damaged")?).await?));
-        Ok(name)
+        self.certificate_name = name;
+        Ok(())
     }
 
     /// Adds what proves the content besides the delivery certificate.
@@ -212,7 +220,9 @@ impl MailFiles<'_> {
             self.add_confidential("opening", "opening", opening).await?;
         }
         if let Some(posting) = posting? {
-            self.add_confidential("posting", "pdf", posting.pdf.into()).await?;
+            // Spooled, since it waits for a client that may be slow.
+            let pdf = spawn_blocking(move || SpooledBuffer::of(posting.pdf.as_slice())).await??;
+            self.add_confidential("posting", "pdf", pdf).await?;
         } else {
             ensure!(!is_pending && mail.posted.is_none(), "its proof of posting is not ready");
             self.add_remark("portal-zip-no-posting");

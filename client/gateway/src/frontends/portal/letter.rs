@@ -98,6 +98,7 @@ impl Letter {
         if let Err(rejection) = quota.await {
             return Ok(Err(vec![explain_rejection(user, &letter.subject, &letter.sender, &rejection)]));
         }
+        Box::pin(certify_mail::prefetch_cards(user.gateway(), &recipients)).await;
         for recipient in recipients {
             // The preview gets empty files: `doubts::invalid_pdf_warning` reads the contents, once for all recipients.
             let files =

@@ -83,4 +83,9 @@ impl RecipientKeyLookup {
             None => self.remote.find(recipient, is_trusted).await,
         }
     }
+
+    /// Whether `find` may have to wait for another provider.
+    pub(crate) fn needs_query(&self, recipient: &Address) -> bool {
+        self.remote.needs_query(recipient)
+    }
 }

@@ -82,18 +82,14 @@ impl RemoteKeyDirectories {
         is_trusted: impl Fn(&Card) -> bool,
     ) -> anyhow::Result<Option<Card>> {
         let key = address.as_str().to_ascii_lowercase();
-        if let Some((cached_at, card)) = lock(&self.card_cache).get(&key).cloned() {
-            let ttl = if card.is_some() { CARD_TTL } else { NO_CARD_TTL };
-            if cached_at.elapsed() < ttl {
-                return Ok(card.filter(is_trusted));
-            }
+        if let Some(card) = self.cached_card(&key) {
+            return Ok(card.filter(is_trusted));
         }
-        let domain = key.rsplit_once('@').map_or("", |(_, domain)| domain);
-        if !self.queries_unconfigured_domains && !self.configured_urls.contains_key(domain) {
+        let domain = domain_of(&key);
+        if !self.is_queried(domain) {
             return Ok(None);
         }
-        let last_failure = lock(&self.failure_cache).get(domain).cloned();
-        if let Some((_, reason)) = last_failure.filter(|(cached_at, _)| cached_at.elapsed() < FAILURE_TTL) {
+        if let Some(reason) = self.recent_failure(domain) {
             return self.defer_or_downgrade(domain, &reason).await;
         }
         let response = tokio::time::timeout(TIMEOUT, self.fetch_card(domain, address)).await;
@@ -110,6 +106,28 @@ impl RemoteKeyDirectories {
                 self.defer_or_downgrade(domain, &reason).await
             }
         }
+    }
+
+    /// Whether `find` would query a directory now.
+    pub(super) fn needs_query(&self, address: &Address) -> bool {
+        let key = address.as_str().to_ascii_lowercase();
+        let domain = domain_of(&key);
+        self.is_queried(domain) && self.cached_card(&key).is_none() && self.recent_failure(domain).is_none()
+    }
+
+    fn is_queried(&self, domain: &str) -> bool {
+        self.queries_unconfigured_domains || self.configured_urls.contains_key(domain)
+    }
+
+    /// The directory's last response, unless that is too old.
+    fn cached_card(&self, key: &str) -> Option<Option<Card>> {
+        let (cached_at, card) = lock(&self.card_cache).get(key).cloned()?;
+        (cached_at.elapsed() < if card.is_some() { CARD_TTL } else { NO_CARD_TTL }).then_some(card)
+    }
+
+    fn recent_failure(&self, domain: &str) -> Option<Arc<str>> {
+        let (failed_at, reason) = lock(&self.failure_cache).get(domain).cloned()?;
+        (failed_at.elapsed() < FAILURE_TTL).then_some(reason)
     }
 
     /// Queries a directory once. `None` means that there is no card; an error, that this is unknown.
@@ -162,6 +180,10 @@ impl RemoteKeyDirectories {
         Ok(answered_at
             .is_some_and(|answered_at| answered_at.plus(DOWNGRADE_PROTECTION_PERIOD) > fairpost::now()))
     }
+}
+
+fn domain_of(address: &str) -> &str {
+    address.rsplit_once('@').map_or("", |(_, domain)| domain)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

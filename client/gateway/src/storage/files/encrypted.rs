@@ -8,6 +8,7 @@ use rustix::io::Errno;
 use tokio::task::spawn_blocking;
 
 use super::{Files, SpooledBuffer};
+use crate::common::concurrently;
 use crate::storage::encryption_at_rest::{self, StorageCipher};
 
 /// No certificate is larger. Of a larger file only both ends are checked for damage.
@@ -165,6 +166,15 @@ impl EncryptedFiles {
     /// When it can't be removed.
     pub async fn remove(&self, name: &str) -> anyhow::Result<()> {
         self.files.remove(name).await
+    }
+
+    /// Removes these files, several at once.
+    ///
+    /// # Errors
+    ///
+    /// When one can't be removed.
+    pub async fn remove_all(&self, names: &[String]) -> anyhow::Result<()> {
+        concurrently::try_map(names, |name| self.remove(name)).await.map(drop)
     }
 
     /// Whether the files are remote: see [`Files::are_far`].

@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use sqlx::Row as _;
 
 use super::Store;
+use crate::common::concurrently;
 use crate::model::AddressOrDomain;
 use crate::storage::files::SpooledBuffer;
 
@@ -62,13 +63,15 @@ impl Store {
             let files = self.database.files_after(&cursor).await?;
             let Some(last) = files.last() else { return Ok(()) };
             cursor = last.exchange.clone();
-            for file in files {
-                if self.files.read_intact(&file.name).await?.is_none()
-                    && (self.files.exists(&file.name).await?
-                        || file.is_required && self.database.still_needs(&file).await?)
-                {
-                    unreadable.push(file.name);
-                }
+            for group in files.chunks(concurrently::MAX_JOBS) {
+                let names = concurrently::try_map(group, |file| async move {
+                    let is_unreadable = self.files.read_intact(&file.name).await?.is_none()
+                        && (self.files.exists(&file.name).await?
+                            || file.is_required && self.database.still_needs(file).await?);
+                    anyhow::Ok(is_unreadable.then(|| file.name.clone()))
+                })
+                .await?;
+                unreadable.extend(names.into_iter().flatten());
             }
         }
     }
@@ -90,24 +93,27 @@ impl Store {
                     .push(format!("{directory}/{name}"));
             }
         }
-        let mut orphans = Vec::new();
-        for (exchange, files) in files_by_exchange {
-            let mut parties = None;
-            for name in files.clone() {
-                if parties.is_none()
-                    && let Some(file) = self.files.read_usable(&name).await?
-                {
-                    parties = tokio::task::spawn_blocking(move || read_parties(&name, file)).await?;
-                }
-            }
-            // Check again, since a concurrent submission stores its files before its row.
-            if self.known_exchanges(std::slice::from_ref(&exchange)).await?.is_empty() {
-                let (from, details) = parties.unzip();
-                let (to, created) = details.flatten().unzip();
-                orphans.push(Orphan { exchange, from, to, files, created });
+        let candidates = Vec::from_iter(files_by_exchange);
+        let orphans =
+            concurrently::try_map(&candidates, |(exchange, files)| self.read_orphan(exchange, files)).await?;
+        Ok(orphans.into_iter().flatten().collect())
+    }
+
+    async fn read_orphan(&self, exchange: &str, files: &[String]) -> anyhow::Result<Option<Orphan>> {
+        let mut parties = None;
+        for name in files {
+            if parties.is_none()
+                && let Some(file) = self.files.read_usable(name).await?
+            {
+                let name = name.clone();
+                parties = tokio::task::spawn_blocking(move || read_parties(&name, file)).await?;
             }
         }
-        Ok(orphans)
+        let (exchange, (from, details)) = (exchange.to_owned(), parties.unzip());
+        let (to, created) = details.flatten().unzip();
+        // Check again, since a concurrent submission stores its files before its row.
+        let has_no_row = self.known_exchanges(std::slice::from_ref(&exchange)).await?.is_empty();
+        Ok(has_no_row.then(|| Orphan { exchange, from, to, files: files.to_vec(), created }))
     }
 
     /// The files without a row that erasing this address removes. Another customer's mail to it is that customer's.

@@ -10,6 +10,7 @@ use super::disabled_links::is_answerable_sql;
 use super::received::is_received_by_sql;
 use super::retention::BATCH_SIZE;
 use super::{Result, Store, read_count, usage};
+use crate::common::concurrently;
 use crate::model::mail_state::{IS_UNDECIDABLE, LACKS_VERDICT};
 use crate::model::{AddressOrDomain, address_hash, domain, reference};
 
@@ -271,9 +272,7 @@ impl Store {
         loop {
             let mails =
                 self.fetch_mails(sqlx::query(&select_sent).bind(address_or_domain).bind(BATCH_SIZE)).await?;
-            for mail in &mails {
-                self.remove_mail(mail).await?;
-            }
+            concurrently::try_map(&mails, |mail| self.remove_mail(mail)).await?;
             // A hold that was placed meanwhile has kept its mail, which the next batch would have again.
             self.expect_no_hold(users, ownership_period).await?;
             if mails.is_empty() {
@@ -286,30 +285,33 @@ impl Store {
             is_answerable_sql(),
             scope.received_mails_sql()
         );
-        for row in self
+        let rows = self
             .database
             .fetch_with_scan_timeout(sqlx::query(&select_received).bind(address_or_domain))
-            .await?
-        {
+            .await?;
+        concurrently::try_map(&rows, |row| async move {
             let exchange: &str = row.try_get("exchange")?;
             if row.try_get::<i64, _>("is_open")? == 1
                 && let Some(mail) = self.mail_by_exchange(exchange).await?
             {
                 self.disable_link(&mail).await?;
             }
-            self.remove_delivery_of(exchange).await?;
-        }
+            self.remove_delivery_of(exchange).await
+        })
+        .await?;
         let select_entries = format!(
             "SELECT exchange FROM received_mails WHERE {}",
             is_received_by_sql(users, ownership_period)
         );
-        for row in self
+        let rows = self
             .database
             .fetch_with_scan_timeout(sqlx::query(&select_entries).bind(address_or_domain))
-            .await?
-        {
-            self.remove_received(row.try_get("exchange")?).await?;
-        }
+            .await?;
+        concurrently::try_map(
+            &rows,
+            |row| async move { self.remove_received(row.try_get("exchange")?).await },
+        )
+        .await?;
         self.execute_all(
             &usage::anonymize(&scope.matches_users_sql("sender"), ownership_period),
             address_or_domain,

@@ -14,6 +14,7 @@ use sqlx::any::AnyRow;
 
 use super::database::Query;
 use super::{Database, Result, Store, address, millis, read_count, time};
+use crate::common::concurrently;
 pub(crate) use crate::model::mailing::StoredFile as DraftFile;
 use crate::model::{SecondFactor, domain, random_id};
 use crate::storage::files::EncryptingWriter;
@@ -343,12 +344,15 @@ impl Store {
     }
 
     async fn remove_draft_files(&self, ids: Query<'_>) -> anyhow::Result<()> {
-        for row in self.database.fetch_all(ids).await? {
+        let rows = self.database.fetch_all(ids).await?;
+        concurrently::try_map(&rows, |row| async move {
             let id: String = row.try_get("id")?;
             self.files.remove(&draft_file_name(&id)).await?;
             self.database.execute(sqlx::query("DELETE FROM portal_files WHERE id = $1").bind(id)).await?;
-        }
-        Ok(())
+            anyhow::Ok(())
+        })
+        .await
+        .map(drop)
     }
 
     /// Removes expired sessions, old drafts and mailings, and the files that neither can send any more.

@@ -8,6 +8,7 @@ use fairpost::Timestamp;
 use super::holds::is_not_held_sql;
 use super::retention::{BATCH_SIZE, delivery_deletions, evidence_deletions};
 use super::{Result, Store, millis};
+use crate::common::concurrently;
 use crate::model::{
     Mail, ReceivedMail, ReceivedTopic, Stage, certificate_file, evidence_file, proof_file, sealed_file,
 };
@@ -35,9 +36,7 @@ impl Store {
                 return Ok(removed);
             }
             self.database.expect_known_schema().await?;
-            for mail in &mails {
-                self.remove_received(&mail.exchange).await?;
-            }
+            concurrently::try_map(&mails, |mail| self.remove_received(&mail.exchange)).await?;
             removed += mails.len();
         }
     }

@@ -10,6 +10,7 @@ use super::columns::MAIL_COLUMNS;
 use super::erasures::NOBODY;
 use super::holds::is_not_held_sql;
 use super::{Store, millis};
+use crate::common::concurrently;
 use crate::model::mail_state::HAS_VERDICT;
 use crate::model::retention::NOTICE_PERIOD;
 use crate::model::task::family::{CERTIFICATE, NOTIFY, REPORT};
@@ -63,9 +64,7 @@ impl Store {
                 return Ok(removed + self.remove_old_received(cutoff, now).await?);
             }
             self.database.expect_known_schema().await?;
-            for mail in &mails {
-                self.remove_mail(mail).await?;
-            }
+            concurrently::try_map(&mails, |mail| self.remove_mail(mail)).await?;
             removed += mails.len();
         }
     }

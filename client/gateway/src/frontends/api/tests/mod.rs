@@ -22,6 +22,7 @@ mod retries;
 mod returning;
 mod single_letters;
 mod slips;
+mod slow_services;
 mod spreadsheets;
 mod submit;
 mod support;

@@ -21,6 +21,7 @@ use tokio::net::TcpStream;
 use super::*;
 use crate::delivery::certify_mail;
 use crate::model::{AddressOrDomain, Mail, Stage};
+use crate::testing::slow_service::SlowService;
 use crate::testing::smtp::{SmtpEvent, accept_all, no_cards, serve as serve_relay};
 
 use crate::testing::Provider;
@@ -553,4 +554,21 @@ async fn no_mail_is_reinjected_as_the_gateways_own() {
     postfix.command("XFORWARD ADDR=bad\r\n").await;
     let replies = postfix.send("eve@example.net", &["bea@example.com"], MAIL).await;
     assert!(replies[0].starts_with("451 "), "{replies:?}");
+}
+
+#[tokio::test]
+async fn recipients_wait_for_their_directory_together_and_get_replies_in_order() {
+    let (provider, directory) = (Provider::new(), SlowService::default());
+    let url = directory.serve_not_found().await;
+    let settings = format!("cards.directories.'example.net' = '{url}'\nsubmission.listen = '127.0.0.1:0'");
+    let gateway = provider.gateway_with(&settings).await;
+    let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
+    let to: Vec<_> = (0..10).map(|number| format!("tenant{number}@example.net")).collect();
+    directory.hold_until(certify_mail::MAX_CONCURRENT_COPIES);
+    let replies = postfix.send(ANNA, &to.iter().map(String::as_str).collect::<Vec<_>>(), MAIL).await;
+    assert_eq!((replies.len(), directory.peak_and_total()), (10, (certify_mail::MAX_CONCURRENT_COPIES, 10)));
+    for (reply, to) in replies.iter().zip(to) {
+        let id = reply.strip_prefix("250 2.0.0 certified as ").unwrap();
+        assert_eq!(gateway.store.expect_mail(id).await.recipient.as_str(), to);
+    }
 }

@@ -11,7 +11,8 @@ use axum::extract::Path;
 use tokio::task::spawn_blocking;
 
 use super::access::VisibleMailing;
-use super::downloads::{self, BATCH_SIZE, CsvList};
+use super::downloads::{self, CsvList};
+use crate::common::concurrently;
 use crate::common::idn::display_address;
 use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::frontends::portal::stored_letter::StoredLetter;
@@ -43,10 +44,19 @@ async fn write(user: &User, visible_mailing: &VisibleMailing, mut zip: ZipStream
     let mut list = CsvList::new(user, "portal-zip-remark")?;
     let mut missing_count = 0;
     let mut downloaded_row_numbers = Vec::new();
-    for rows in
-        visible_mailing.rows_where(|state| state != RowState::Sent(Stage::Accepted)).chunks(BATCH_SIZE)
+    for rows in visible_mailing
+        .rows_where(|state| state != RowState::Sent(Stage::Accepted))
+        .chunks(concurrently::MAX_JOBS)
     {
-        for entry in visible_mailing.row_details(user, rows).await? {
+        let entries = visible_mailing.row_details(user, rows).await?;
+        let letters = concurrently::map(&entries, |entry| async move {
+            match entry.mail.as_ref().filter(|_| entry.row.awaits_paper_letter()) {
+                Some(mail) => Box::pin(StoredLetter::open(user.gateway(), mail)).await,
+                None => Ok(None),
+            }
+        })
+        .await;
+        for (entry, letter) in entries.into_iter().zip(letters) {
             let Some(mail) = entry.mail.as_ref().filter(|_| entry.row.awaits_paper_letter()) else {
                 let remarks = entry.remarks(user);
                 let listed_only_remark = format!("{} {remarks}", user.translate("mailing-paper-listed"));
@@ -57,7 +67,7 @@ async fn write(user: &User, visible_mailing: &VisibleMailing, mut zip: ZipStream
                 )?;
                 continue;
             };
-            let files = Box::pin(files(user, mail)).await.unwrap_or_else(|error| {
+            let files = Box::pin(files(user, mail, letter)).await.unwrap_or_else(|error| {
                 tracing::warn!(mail = mail.id, "a ZIP file lacks a letter: {error:#}");
                 Vec::new()
             });
@@ -87,8 +97,12 @@ async fn write(user: &User, visible_mailing: &VisibleMailing, mut zip: ZipStream
 }
 
 /// The message, and then its attachments; none if the letter is no longer kept.
-async fn files(user: &User, mail: &Mail) -> anyhow::Result<Vec<(String, SpooledBuffer)>> {
-    let Some(mut letter) = StoredLetter::open(user.gateway(), mail).await? else { return Ok(Vec::new()) };
+async fn files(
+    user: &User,
+    mail: &Mail,
+    letter: anyhow::Result<Option<StoredLetter>>,
+) -> anyhow::Result<Vec<(String, SpooledBuffer)>> {
+    let Some(mut letter) = letter? else { return Ok(Vec::new()) };
     // The recipient gets this page, so it is in his language and has no reference.
     let (_, texts) = user.gateway().brand_and_texts(mail.customer(), &mail.language);
     let head = [

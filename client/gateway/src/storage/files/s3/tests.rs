@@ -6,7 +6,12 @@ use axum::http::Method;
 use rusty_s3::Credentials;
 
 use super::*;
-use crate::testing::serve_http;
+use crate::common::concurrently::MAX_JOBS;
+use crate::model::{Mail, Stage};
+use crate::storage::files::{Backend, Files};
+use crate::storage::store::Store;
+use crate::testing::slow_service::SlowService;
+use crate::testing::{Provider, address, serve_http, stored_mail};
 
 /// Starts a server that accepts writes, and answers every read with this error. Returns its bucket.
 async fn bucket_answering(status: StatusCode, code: &'static str) -> Bucket {
@@ -70,5 +75,27 @@ async fn a_listing_ends_only_when_the_server_says_so() {
         let mut names = Vec::new();
         receiver.recv_many(&mut names, 9).await;
         assert_eq!(names.concat(), if last_page == LAST_PAGE { "ab" } else { "a" });
+    }
+}
+
+#[tokio::test]
+async fn audit_and_erasure_have_eight_requests_in_flight() {
+    let ((_provider, gateway), service) = (Provider::with_gateway().await, SlowService::default());
+    let url = format!("s3://mails?endpoint={}", service.serve_not_found().await);
+    let bucket = Bucket::new(&url, CredentialSource::Static(Credentials::new("key", "secret"))).unwrap();
+    let files = Files(Backend::Bucket(Box::new(bucket)).into());
+    let store = Store::new(gateway.store.database().clone(), files, gateway.vault.clone());
+    for step in ["audit", "retention", "erasure"] {
+        for number in 0..20 {
+            let mail = Mail { stage: Stage::Expired, ..stored_mail(&format!("{number:032}")) };
+            store.add_mail(&mail, &[]).await.unwrap();
+        }
+        service.hold_until(MAX_JOBS);
+        match step {
+            "audit" => Box::pin(store.find_unreadable_files(&mut Vec::new())).await.unwrap(),
+            "retention" => assert_eq!(Box::pin(store.remove_old(fairpost::now())).await.unwrap(), 20),
+            _ => Box::pin(store.erase(&address("anna@example.org"))).await.unwrap(),
+        }
+        assert_eq!(service.peak_and_total().0, MAX_JOBS, "{step}");
     }
 }

@@ -3,6 +3,7 @@
 use fairpost::{Address, Timestamp};
 use sqlx::Row as _;
 
+use crate::common::concurrently;
 use crate::model::AddressOrDomain;
 use crate::storage::store::portal_drafts::draft_file_name;
 use crate::storage::store::{Result, Store, millis, schema};
@@ -105,14 +106,17 @@ impl Store {
         }
         let needed_files =
             "SELECT f.id FROM portal_files f JOIN mailings m ON m.id = f.draft WHERE m.letter IS NOT NULL";
-        let still_needed = format!("{needed_files} AND f.id = $1");
-        for row in database.fetch_with_scan_timeout(sqlx::query(needed_files)).await? {
-            let id: String = row.try_get("id")?;
-            if self.files.read_intact(&draft_file_name(&id)).await?.is_none()
-                && database.fetch_optional(sqlx::query(&still_needed).bind(&id)).await?.is_some()
-            {
-                unreadable.push(draft_file_name(&id));
-            }
+        let still_needed = &format!("{needed_files} AND f.id = $1");
+        let rows = database.fetch_with_scan_timeout(sqlx::query(needed_files)).await?;
+        for group in rows.chunks(concurrently::MAX_JOBS) {
+            let names = concurrently::try_map(group, |row| async move {
+                let id: String = row.try_get("id")?;
+                let is_unreadable = self.files.read_intact(&draft_file_name(&id)).await?.is_none()
+                    && database.fetch_optional(sqlx::query(still_needed).bind(&id)).await?.is_some();
+                anyhow::Ok(is_unreadable.then(|| draft_file_name(&id)))
+            })
+            .await?;
+            unreadable.extend(names.into_iter().flatten());
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! A mailing's rows, and the changes of their states.
 
-use fairpost::Timestamp;
+use fairpost::{Address, Timestamp};
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
@@ -73,6 +73,16 @@ impl Store {
                      WHERE mailing = $1 AND number >= $2 AND state = 'waiting' ORDER BY number LIMIT 1";
         let row = self.database.fetch_optional(sqlx::query(query).bind(id).bind(i64::from(from))).await?;
         row.map(|row| self.read_row(&row)).transpose()
+    }
+
+    /// The recipients of the first `count` rows from this number on that wait to be sent.
+    pub(crate) async fn waiting_recipients(&self, id: &str, from: u32, count: usize) -> Result<Vec<Address>> {
+        let query = format!(
+            "SELECT recipient FROM mailing_rows WHERE mailing = $1 AND number >= $2 AND state = 'waiting' \
+             ORDER BY number LIMIT {count}"
+        );
+        let rows = self.database.fetch_all(sqlx::query(&query).bind(id).bind(i64::from(from))).await?;
+        rows.iter().map(|row| address(row, "recipient")).collect()
     }
 
     /// Marks those of these rows that are still waiting as unsent.

@@ -10,6 +10,7 @@ mod outcomes;
 mod random;
 mod replacements;
 mod review;
+mod slow_services;
 mod storage;
 mod table_file;
 mod workbook;
