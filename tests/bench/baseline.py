@@ -6,6 +6,7 @@ from statistics import mean, median
 
 import failover
 import gateway
+import interfaces
 import two_gateways
 from mail_site import Site
 from processes import Report, say
@@ -66,12 +67,19 @@ def postgres_run(build: pathlib.Path, directory: pathlib.Path, arguments: argpar
     return {"statements": total["statements"], **cpu, "sent a minute": 60 / run["send"]["seconds"]}
 
 
+def interfaces_run(build: pathlib.Path, directory: pathlib.Path, arguments: argparse.Namespace) -> Report:
+    directory.mkdir()
+    rows = interfaces.measure(build, directory, arguments.letters)
+    return {f"{interfaces.label(row)}, {row['size']} {row['unit']} (ms)": 1e3 * row["seconds"] for row in rows}
+
+
 RUNS = {
     "cluster": cluster_run,
     "steady": steady_run,
     "failover": failover_run,
     "gateway": gateway_run,
     "postgres": postgres_run,
+    "interfaces": interfaces_run,
 }
 
 
@@ -84,8 +92,9 @@ def compare(part: str, directory: pathlib.Path, arguments: argparse.Namespace) -
             say(f"{part}: {build}")
             runs.append(RUNS[part](build, directory / str(len(old) + len(new)), arguments))
         turns.reverse()
-    print(f"{part + ', medians':<22}{'baseline':>12}{'this build':>12}{'ratio':>8}   in each round")
+    width = max(22, *map(len, old[0]))
+    print(f"{part + ', medians':<{width}}{'baseline':>12}{'this build':>12}{'ratio':>8}   in each round")
     for name in old[0]:
         before, after = (figure(median(run[name] for run in runs)) for runs in (old, new))
         rounds = " ".join(figure(ours[name] / theirs[name]) for theirs, ours in zip(old, new, strict=True))
-        print(f"{name:<22}{before:>12}{after:>12}{ratio(after, before):>8}   {rounds}", flush=True)
+        print(f"{name:<{width}}{before:>12}{after:>12}{ratio(after, before):>8}   {rounds}", flush=True)

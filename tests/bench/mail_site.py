@@ -14,7 +14,7 @@ import tempfile
 import time
 import tomllib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from postgres import Postgres
@@ -43,6 +43,7 @@ class Site:
         self.programs: dict[str, list[Process]] = {}
         self.monitors: list[str] = []
         self.files = directory
+        self.config = directory / f"gateway/gateway-{HOSTS[0]}.toml"
         self._database: Postgres | pathlib.Path = directory
         self._delivered: Counter[str] = Counter()
         self._log_position = 0
@@ -74,19 +75,21 @@ class Site:
             yield self
 
     @contextlib.contextmanager
-    def gateways(self, database: Postgres | None = None) -> Iterator[list[Process]]:
-        """Runs a new gateway on SQLite, or two on `database`."""
+    def gateways(
+        self, database: Postgres | None = None, count: int = 2, configure: Callable[[str], str] = str
+    ) -> Iterator[list[Process]]:
+        """Runs a new gateway on SQLite, or `count` on `database`. `configure` edits their configuration."""
         text = (self.directory / "gateway/gateway.toml").read_text()
         # The demo's time-stamp service has exited with the demo. A real one runs on another machine.
         text = re.sub(r"(?m)^(timestamp_url|level) = .*\n", "", text)
-        text = with_init_settings(text)
+        text = configure(with_init_settings(text))
         data = pathlib.Path(tempfile.mkdtemp(dir=self.directory))
         self.files, self.monitors, self.programs["gateway"] = data / "files", [], []
         self._database = database or data / HOSTS[0] / "gateway.db"
         shared = f'files = "{self.files}"\n' + (f'database = "{database.url}"\n' if database else "")
         with contextlib.ExitStack() as stack:
             stack.callback(self.programs.pop, "gateway")
-            for host in HOSTS if database else HOSTS[:1]:
+            for host in HOSTS[: count if database else 1]:
                 own = text.replace(f'listen = "{HOSTS[0]}', f'listen = "{host}')
                 config = self.directory / f"gateway/gateway-{host}.toml"
                 config.write_text(f'data = "{data / host}"\n{shared}{own}')
@@ -157,6 +160,9 @@ class Site:
         # Ranges can use the index, whereas NOT LIKE would scan the tasks of all open mails.
         query = """SELECT 1 FROM tasks
             WHERE name < 'follow:' OR (name > 'follow;' AND name < 'remind:') OR name > 'remind;'"""
+        return self.has_rows(query)
+
+    def has_rows(self, query: str) -> bool:
         if isinstance(self._database, Postgres):
             return bool(self._database.sql(query))
         with contextlib.closing(sqlite3.connect(self._database)) as connection:

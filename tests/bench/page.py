@@ -1,18 +1,24 @@
 """Renders docs/reference/performance.md."""
 
+from itertools import pairwise
 from statistics import mean, median
 
 import slowdowns
 from dead_log import ROUND_TRIP as DEAD_LOG_ROUND_TRIP
 from failover import ABSENCE_SECONDS, ARRIVAL_INTERVAL
 from gateway import LARGE, ORDINARY
+from interfaces import label
+from lasting import CLIENTS
 from mail_site import CONNECTIONS, SIZE
 from processes import Report
 from recipients import AT_ONCE
-from tables import Row, figure, ms, ratio, table, wrapped
+from slow_services import DELAY
+from tables import Row, figure, ms, number, ratio, table, wrapped
 from throughput import LONG, ROUND_TRIP
 
 PROGRAMS = {"gateway": "gateway", "database": "PostgreSQL", "postfix": "Postfix", "cluster": "cluster"}
+# By how much an exchange's CPU time may grow over the last two fifths of a long run that counts as level.
+MAX_LEVEL_GROWTH = 0.03
 STAGES = {
     "order": "batching and Raft",
     "apply": "verifying and deciding an entry's commands",
@@ -37,6 +43,8 @@ of them with `--baseline`, and not by their pages.
 
 {exchanges(four, setup["sizes"]["seconds"])}
 
+{lasting(parts["lasting"])}
+
 {etcd(parts["etcd"], four["runs"])}
 
 {clusters(parts["seven"], parts["distant"])}
@@ -55,7 +63,9 @@ of them with `--baseline`, and not by their pages.
 
 {pickup(parts["gateway"]["waits"])}
 
-{two_gateways(parts["postgres"])}""")
+{two_gateways(parts["postgres"])}
+
+{interfaces(parts["interfaces"])}""")
 
 
 def latencies(run: Report) -> Row:
@@ -94,6 +104,71 @@ the load, because tokens are verified in batches.
 
 A mail's delivery record takes {four["stored_bytes"] / 1e3:.1f} kB on each server's disk, including all signatures.
 That is under load, when many mails share the votes on one log entry."""
+
+
+def lasting(runs: list[Report]) -> str:
+    def summary(first: int, end: int) -> Row:
+        part = runs[first:end]
+        rate, bound = (figure(mean(run[name] for run in part)) for name in ("exchanges_per_second", "bound_per_second"))
+        servers = [server for run in part for server in run["servers"]]
+        return {
+            "periods": f"{first + 1} to {end}" if len(part) > 1 else str(end),
+            "exchanges/s": rate,
+            "of the bound": ratio(rate, bound),
+            "CPU per server (ms)": ms(mean(server["cpu_seconds"] for server in servers)),
+            "memory per server (MB)": figure(max(server["resident_bytes"] for server in servers) / 1e6),
+            "disk per server (MB)": figure(max(server["disk_bytes"] for server in part[-1]["servers"]) / 1e6),
+        }
+
+    # The first period stands alone, and the others in five parts.
+    ends = sorted({0, 1, *(1 + (len(runs) - 1) * part // 5 for part in range(1, 6))})
+    rows = [summary(first, end) for first, end in pairwise(ends)]
+    # Multiplied by the bound, so that a change of the machine's speed cancels out.
+    cpu = [
+        number(row["CPU per server (ms)"]) * run_bound(runs[first:end])
+        for row, (first, end) in zip(rows, pairwise(ends), strict=True)
+    ]
+    is_level = len(rows) > 3 and cpu[-1] <= (1 + MAX_LEVEL_GROWTH) * cpu[-3]
+    conclusion = (
+        "The cost of an exchange has levelled off."
+        if is_level
+        else "**This run does not show that the cost of an exchange levels off.**"
+    )
+    return f"""## The rate that lasts
+
+The same load of {CLIENTS} clients runs for {len(runs)} periods of {runs[0]["seconds"]:.0f} s on one cluster of four,
+which decides {sum(run["answered"] for run in runs):,} mails. Between periods it pauses while test mails are signed and
+checked; the servers' CPU time includes what they do meanwhile. Their disk space includes the reserve.
+
+{table(rows)}
+
+The rate ends at {ratio(rows[-1]["exchanges/s"], rows[0]["exchanges/s"])} of its start, and the README quotes the last
+row. {conclusion}"""
+
+
+def run_bound(runs: list[Report]) -> float:
+    return mean(run["bound_per_second"] for run in runs)
+
+
+def interfaces(report: list[Report]) -> str:
+    rows = []
+    for name in dict.fromkeys(map(label, sorted(report, key=lambda run: run.get("database", "")))):
+        runs = [run for run in report if label(run) == name]
+        small, large = runs[0], runs[-1]
+        row = {"call": name, "sizes": f"{small['size']:,} and {large['size']:,} {large['unit']}"}
+        row |= {"small (ms)": ms(small["seconds"]), "large (ms)": ms(large["seconds"])}
+        row |= {"floor or peer": large["peer"], "its time (ms)": ms(large["peer_seconds"])}
+        rows.append(row | {"ratio": ratio(row["large (ms)"], row["its time (ms)"])})
+    return f"""## Other interfaces
+
+Each call is timed at two sizes, and at the larger one divided by a floor or a peer from the same run. The times are
+elapsed ones, and include a command's start. A slow service answers after {DELAY * 1e3:.0f} ms.
+
+{table(rows)}
+
+The gateway is alone on its database, and has its files in a directory. Letters through the API have {SIZE // 1000} kB.
+A size in mails is that of the whole store. The time of `cp` and `rm` includes one sync of the file system, and `age`
+reads or writes an armored file."""
 
 
 def etcd(report: Report, ours: list[Report]) -> str:

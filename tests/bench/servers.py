@@ -66,10 +66,14 @@ class Cluster:
             self.make_ready()
             yield servers
 
+    def load(self, clients: int, seconds: int | None, *options: object) -> Report:
+        """Runs `fairpostctl bench` with so many clients. Without `seconds`, the options say when it ends."""
+        load = ["--clients", clients, *(["--seconds", seconds] if seconds else []), "--timeout", 60, *options]
+        return json.loads(output(self.ctl("bench", *load, "-o", "json")))
+
     def sustained(self, clients: int, seconds: int, *options: object) -> Report:
         """Runs `fairpostctl bench`, and fails unless every backlog becomes flat."""
-        load = ["--clients", clients, "--seconds", seconds, "--until-flat", "--timeout", 60, *options]
-        report: Report = json.loads(output(self.ctl("bench", *load, "-o", "json")))
+        report = self.load(clients, seconds, "--until-flat", *options)
         if not report["sustained"]:
             raise Failure(f"the rate is not sustained, or the run is too short to tell: {report['backlogs']}")
         say(f"  {clients} clients: {report['exchanges_per_second']:.0f} exchanges/s")

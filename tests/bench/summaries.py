@@ -6,6 +6,7 @@ from mail_site import SIZE
 from tables import number, read, rough, table, wrapped
 
 PAGE = "docs/reference/performance.md"
+SUSTAINED_RATE = "Mails that the cluster delivers a second, sustained"
 MAILS_A_DAY = 10_000_000
 DAY = 86_400
 # On a pickup page, a mail is polled after 1, 2, 4, … 512 minutes, and then every six hours.
@@ -19,7 +20,7 @@ def headline(page: str) -> str:
     longest_wait = max(dead_log["first mail (s)"], dead_log["worst wait (s)"], key=number)
     ((version, cores),) = re.findall(r"version (\S+) on one machine with (\d+) cores", " ".join(page.split()))
     figures = {
-        "Mails that the cluster delivers a second, sustained": cluster[-1]["exchanges/s"],
+        SUSTAINED_RATE: cluster[-1]["exchanges/s"],
         "Mails that one gateway sends a minute": gateway["a minute"],
         "One recipient's median wait for the cluster, ms": cluster[0]["p50 (ms)"],
         "One recipient's median wait on the pickup page, ms": read(page, "Pickup page")[0]["p50 (ms)"],
@@ -28,7 +29,9 @@ def headline(page: str) -> str:
         "Median wait for a verdict when the Raft log has stopped, s": dead_log["median wait (s)"],
         "Longest wait for a verdict when the Raft log has stopped, s": longest_wait,
     }
-    # A page from before version 0.9.0 lacks this section.
+    # A page from before version 0.9.0 lacks these sections.
+    if "# The rate that lasts" in page:
+        figures[SUSTAINED_RATE] = read(page, "The rate that lasts")[-1]["exchanges/s"]
     if "# Rates of a degraded cluster" in page:
         rate = read(page, "Rates of a degraded cluster")[0]["receipts/s"]
         figures["Mails a second when the Raft log has stopped, with 50 ms between the servers"] = rate

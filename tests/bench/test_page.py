@@ -71,6 +71,33 @@ class Figures(unittest.TestCase):
         other_sections = PAGE.replace("# Rates of a degraded cluster", "# Earlier rates")
         self.assertIn("between the servers | 30.0 |", summaries.headline(f"{other_sections}\n{text}\n"))
 
+    def test_readme_quotes_the_end_of_the_long_run(self) -> None:
+        def render(rates: list[int], bounds: list[int]) -> str:
+            runs = []
+            for rate, bound in zip(rates, bounds, strict=True):
+                server = {"cpu_seconds": 0.4 / rate, "resident_bytes": 1e8, "disk_bytes": 1e9}
+                run = {"exchanges_per_second": rate, "bound_per_second": bound, "servers": [server]}
+                runs.append(run | {"seconds": 60, "answered": 60 * rate})
+            return page.lasting(runs) + "\n"
+
+        level, falling = [500, 450, *[400] * 28], list(range(500, 200, -10))
+        other_sections = PAGE.replace("# The rate that lasts", "# An earlier rate")
+        self.assertIn("sustained | 400 |", summaries.headline(f"{other_sections}\n{render(level, [1000] * 30)}"))
+        self.assertIn("has levelled off", render(level, [1000] * 30))
+        self.assertIn("does not show", render(falling, [1000] * 30))
+        self.assertIn("has levelled off", render(falling, [2 * rate for rate in falling]))
+        self.assertIn("does not show", render([500], [1000]))
+
+    def test_an_interface_is_divided_by_its_peer_at_the_larger_size(self) -> None:
+        runs = [
+            {"name": "backup", "database": database, "unit": "mails", "peer": "cp"}
+            | {"size": size, "seconds": seconds, "peer_seconds": 0.5}
+            for size, database, seconds in [(1, "A", 0.1), (1, "B", 0.2), (9, "A", 1), (9, "B", 2)]
+        ]
+        rows = read(page.interfaces(runs) + "\n", "Other interfaces")
+        found = [(row["call"], row["small (ms)"], row["ratio"]) for row in rows]
+        self.assertEqual(found, [("A: backup", "100", "2.00"), ("B: backup", "200", "4.00")])
+
     def test_builds_and_machines_are_never_mixed(self) -> None:
         saved, setup = results.load(None), {"build": "one", "machine": "one"}
         results.resume(saved, setup)
