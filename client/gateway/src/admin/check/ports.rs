@@ -98,7 +98,7 @@ fn connect_address(mut address: SocketAddr) -> SocketAddr {
 async fn check_relay_greeting(address: SocketAddr, time_limit: Duration) -> Finding {
     let check = Check { name: "Postfix", subject: "relay.address" };
     let advice = "start Postfix, and check that its master.cf has this port (`postconf -M`): \
-            docs/gateway/setup.md shows it";
+            docs/gateway/setup.md shows how to add it";
     let greeting = async {
         let mut greeting = [0; 4];
         TcpStream::connect(connect_address(address)).await?.read_exact(&mut greeting).await?;
