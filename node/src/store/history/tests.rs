@@ -267,3 +267,16 @@ fn a_salvage_skips_only_the_records_of_a_corrupt_block() {
     assert!((1450..1500).contains(&state.records), "{state:?}");
     assert_eq!(state.completeness, EpochImportStatus::Partial);
 }
+
+#[test]
+fn a_complete_epoch_or_an_erased_share_shows_an_end() {
+    let directory = tempfile::tempdir().unwrap();
+    let has_ended = |epoch| PastEpochStore::knows_that_ended(directory.path(), epoch).unwrap();
+    assert!(!has_ended(0));
+    let history = open(&directory);
+    history.finish(0, EpochImportStatus::Complete).unwrap();
+    history.note_erased(1, [2]).unwrap();
+    history.finish(2, EpochImportStatus::Partial).unwrap();
+    drop(history);
+    assert_eq!([0, 1, 2, 3].map(has_ended), [true, true, false, false]);
+}

@@ -39,10 +39,11 @@ pub fn corroborate<L: PartialEq>(
     max_faults: usize,
 ) -> Option<Vec<ReportedMailState>> {
     let merged = combine(reports, max_faults);
-    // A member knows the exchange's past unless it reports a later `since` than the merged state, or `is_blocked` when
-    // that does not.
+    // A member knows the exchange's past unless it reports a later `since` than the merged state and no certificate, or
+    // `is_blocked` when the merged state does not.
     let knows_past = |report: &ReportedMailState| {
-        report.since <= merged.since && (merged.is_blocked || !report.is_blocked)
+        (report.since <= merged.since || report.certified.is_some())
+            && (merged.is_blocked || !report.is_blocked)
     };
     // One honest member may forbid a verdict by `is_blocked` and another by `since`, while `merged` shows neither.
     if reports.iter().filter(|report| knows_past(report)).count() <= max_faults {
@@ -84,8 +85,9 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
 pub fn combine_imported(imported: &[ReportedMailState], max_faults: usize) -> Option<MergedMailState> {
     let unproven_fields =
         imported.iter().map(|state| (state.is_blocked, state.since, state.receipt.is_some()));
-    let (is_blocked, since, _) = agreed(&unproven_fields.collect::<Vec<_>>(), max_faults)?;
-    Some(MergedMailState { is_blocked, since, ..combine(imported, max_faults) })
+    agreed(&unproven_fields.collect::<Vec<_>>(), max_faults)?;
+    // Another group may agree on a stricter state, and `corroborate` may have dropped a certificate because of that.
+    Some(combine(imported, max_faults))
 }
 
 /// A value that more than `max_faults` members report.
@@ -150,6 +152,15 @@ mod tests {
     }
 
     #[test]
+    fn of_two_agreeing_groups_the_stricter_one_counts() {
+        for strict in
+            [ReportedMailState { is_blocked: true, ..EMPTY }, ReportedMailState { since: after(1), ..EMPTY }]
+        {
+            assert_eq!(combine_imported(&[EMPTY, EMPTY, strict, strict], 1), Some(combine(&[strict; 3], 1)));
+        }
+    }
+
+    #[test]
     fn old_certificates_need_agreement_either_way() {
         let old = ReportedMailState { certified: Some((0, VotingRound::FIRST)), ..EMPTY };
         let keeps_certificate = |reports: &[ReportedMailState], previous_epoch| {
@@ -165,8 +176,8 @@ mod tests {
             [ReportedMailState { since: after(1), ..EMPTY }, ReportedMailState { is_blocked: true, ..EMPTY }]
         {
             assert_eq!(keeps_certificate(&[old, unaware, EMPTY], 1), None);
-            let misled = ReportedMailState { certified: old.certified, ..unaware };
-            assert_eq!(keeps_certificate(&[old, misled, EMPTY, EMPTY], 1), Some(false));
+            let holder = ReportedMailState { certified: old.certified, ..unaware };
+            assert_eq!(keeps_certificate(&[old, holder, EMPTY, EMPTY], 1), Some(!holder.is_blocked));
             assert_eq!(
                 keeps_certificate(&[old, unaware, unaware], 1),
                 Some(false),
