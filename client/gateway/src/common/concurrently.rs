@@ -11,26 +11,30 @@ use futures::stream::FuturesUnordered;
 
 pub(crate) const MAX_JOBS: usize = 8;
 
-/// Returns the results in the order of `items`. The first error cancels the other jobs.
+/// Returns the results in the order of `items`. After an error no job starts, and the running ones end:
+/// a cancelled one might have removed a mail's files but not its rows.
 pub(crate) async fn try_map<'i, T, U, E, F: Future<Output = Result<U, E>>>(
     items: &'i [T],
     job: impl Fn(&'i T) -> F,
 ) -> Result<Vec<U>, E> {
     let (mut waiting, mut running, mut results) =
         (items.iter().enumerate(), FuturesUnordered::new(), Vec::new());
+    let mut has_failed = false;
     loop {
         // Unordered, so that a slow job holds up no later one.
-        while running.len() < MAX_JOBS
+        while !has_failed
+            && running.len() < MAX_JOBS
             && let Some((index, item)) = waiting.next()
         {
             let work = Box::pin(job(item));
             running.push(async move { (index, work.await) });
         }
         let Some((index, result)) = running.next().await else { break };
-        results.push((index, result?));
+        has_failed |= result.is_err();
+        results.push((index, result));
     }
     results.sort_unstable_by_key(|(index, _)| *index);
-    Ok(results.into_iter().map(|(_, result)| result).collect())
+    results.into_iter().map(|(_, result)| result).collect()
 }
 
 /// Like [`try_map`], but every job runs to its end.
@@ -66,19 +70,18 @@ mod tests {
         assert_eq!(work.now_or_never().as_ref(), Some(&numbers));
     }
 
-    #[test]
-    fn no_job_starts_beyond_the_limit_or_after_an_error() {
-        for fails in [false, true] {
-            let started = &Cell::new(0);
-            let work = try_map(&[(); 100], |()| async move {
-                started.set(started.get() + 1);
-                if fails && started.get() == MAX_JOBS {
-                    Err::<(), _>("down")
-                } else {
-                    std::future::pending().await
-                }
-            });
-            assert_eq!((work.now_or_never(), started.get()), (fails.then_some(Err("down")), MAX_JOBS));
-        }
+    #[tokio::test]
+    async fn an_error_starts_no_further_job_and_cancels_none() {
+        let (numbers, started, ended) = (Vec::from_iter(1..100), &Cell::new(0), &Cell::new(0));
+        let work = try_map(&numbers, |number| async move {
+            started.set(started.get() + 1);
+            if *number == MAX_JOBS {
+                return Err("down");
+            }
+            tokio::task::yield_now().await;
+            ended.set(ended.get() + 1);
+            Ok(())
+        });
+        assert_eq!((work.await, started.get(), ended.get()), (Err("down"), MAX_JOBS, MAX_JOBS - 1));
     }
 }

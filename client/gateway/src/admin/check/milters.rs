@@ -32,10 +32,7 @@ async fn check_reachability(milter: &str, time_limit: Duration) -> Option<Findin
         Ok(Ok(_)) => check.ok(format!("{milter} answers")),
         _ => {
             let message = format!("{milter} does not answer, so the gateway's mail is not signed");
-            check.failure(
-                message,
-                "start OpenDKIM at the milter's address: docs/gateway/setup.md shows how",
-            )
+            check.failure(message, "start OpenDKIM at the milter's address: docs/gateway/setup.md shows how")
         }
     })
 }

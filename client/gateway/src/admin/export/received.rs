@@ -19,7 +19,15 @@ impl Export<'_> {
         let (agent, includes_content) = (&RecipientAgent::new(self.gateway), self.includes_content);
         for group in mails.chunks(concurrently::MAX_JOBS) {
             let files = concurrently::map(group, |mail| files(agent, mail, includes_content)).await;
-            for (mail, files) in group.iter().zip(files) {
+            for (mail, mut files) in group.iter().zip(files) {
+                // One at a time, since each letter takes a temporary file of its size.
+                if includes_content {
+                    let letter = Box::pin(documents::received_letter(agent, mail)).await;
+                    files.push((
+                        "letter.eml",
+                        letter.map(|letter| letter.map(Into::into)).map_err(Into::into),
+                    ));
+                }
                 self.write_received(mail, files).await?;
             }
         }
@@ -63,10 +71,6 @@ async fn files(agent: &RecipientAgent, mail: &ReceivedMail, includes_content: bo
         let proof = inbound::stored_proof(&agent.gateway, &mail.exchange).await;
         let without_key = |proof| Proof { disclosure: None, ..proof }.to_bytes().into();
         files.push((PROOF_FILE, require_file(proof.map(|proof| proof.map(without_key)))));
-    }
-    if includes_content {
-        let letter = Box::pin(documents::received_letter(agent, mail)).await;
-        files.push(("letter.eml", letter.map(|letter| letter.map(Into::into)).map_err(Into::into)));
     }
     files
 }

@@ -64,8 +64,6 @@ use validation::ValidatedMail;
 
 /// Half of the scans that can run at once, so that other requests find the scanner free.
 pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
-/// Larger mails wait for the processor rather than for a service, and each takes temporary files of its size.
-const MAX_CONCURRENT_COPY_BYTES: u64 = 16 << 20;
 
 /// A mail that a customer wants certified, for one recipient.
 #[derive(Debug)]
@@ -333,10 +331,9 @@ pub(crate) async fn prefetch_cards(gateway: &Gateway, recipients: &[Address]) {
 }
 
 /// How many copies of a mail of this size one request submits at once, since each waits for the scanner and the files.
-pub(crate) fn max_concurrent_copies(bytes: u64) -> usize {
-    usize::try_from(MAX_CONCURRENT_COPY_BYTES / bytes.max(1))
-        .unwrap_or(usize::MAX)
-        .clamp(1, MAX_CONCURRENT_COPIES)
+/// Copies that count towards a quota go singly, or they could refuse each other although some fit.
+pub(crate) const fn max_concurrent_copies(bytes: u64) -> usize {
+    if bytes < quota::MIN_COUNTED_BYTES { MAX_CONCURRENT_COPIES } else { 1 }
 }
 
 /// Who can sign the receipt.

@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 
 /// Smaller mails neither count nor are refused, so a full quota stops no ordinary letter.
-const MIN_COUNTED_BYTES: u64 = 1_000_000;
+pub(super) const MIN_COUNTED_BYTES: u64 = 1_000_000;
 /// The default quota applies only to mails above the size limit for SMTP.
 const DEFAULT_QUOTA: u64 = 100_000_000_000;
 

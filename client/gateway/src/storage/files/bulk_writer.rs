@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -76,13 +76,8 @@ impl BulkWriter {
     pub(crate) async fn sync(self) -> anyhow::Result<()> {
         let directories =
             std::mem::take(&mut *self.directories.lock().unwrap_or_else(PoisonError::into_inner));
-        let sync = move || {
-            let mut by_device = BTreeMap::new();
-            for directory in directories.into_values().flatten() {
-                by_device.insert(directory.metadata()?.dev(), directory);
-            }
-            by_device.values().try_for_each(|directory| syncfs(directory).map_err(io::Error::from))
-        };
+        // Only the first call on a file system has work to do, but each directory reports the errors since its opening.
+        let sync = move || directories.into_values().flatten().try_for_each(syncfs);
         spawn_blocking(sync).await?.context("the files can't be synced")
     }
 }
