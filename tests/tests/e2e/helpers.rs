@@ -64,7 +64,8 @@ impl OperatorShell {
     /// Runs [`Self::ctl`]. Commands that contact members get a longer timeout than the default, because on a busy
     /// machine a healthy member may be silent for several seconds.
     pub(crate) async fn run(&self, line: &str) -> CommandOutput {
-        let contacts_members = line.contains("--dir %") || line.contains("--operator");
+        let contacts_members =
+            (line.contains("--dir %") || line.contains("--operator")) && !line.starts_with("change approve");
         let timeout_flag = if contacts_members && !line.contains("--timeout") { " --timeout 10" } else { "" };
         self.ctl(&format!("{line}{timeout_flag}")).output().await.unwrap()
     }
