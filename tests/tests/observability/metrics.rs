@@ -100,6 +100,8 @@ fn every_reason_for_a_rejection_is_listed_and_counted_from_the_start() {
     let (_, registered) = registered.split_once("const REJECTION_REASONS").unwrap();
     let (registered, _) = registered.split_once("];").unwrap();
     let registered: BTreeSet<String> = registered.split('"').skip(1).step_by(2).map(str::to_owned).collect();
+    // No request is rejected for the level now, but a query may name this released series.
+    in_sources.insert("not_raised".to_owned());
     assert_eq!(in_sources, registered, "in the sources, and in REJECTION_REASONS");
 }
 
