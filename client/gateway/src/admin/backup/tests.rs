@@ -131,7 +131,7 @@ const TRACED_DIRECTORY: &str = "FAIRPOST_TEST_TRACED_DIRECTORY";
 
 #[tokio::test]
 #[ignore = "system, ci: needs strace"]
-async fn files_are_synced_once_before_the_rows() {
+async fn files_are_synced_together_before_the_rows() {
     if let Some(directory) = std::env::var_os(TRACED_DIRECTORY) {
         let directory = Path::new(&directory);
         let config = Config::read(&directory.join("gateway.toml")).unwrap();
@@ -150,7 +150,7 @@ async fn files_are_synced_once_before_the_rows() {
         let status = std::process::Command::new("strace")
             .args(["-f", "-y", "-e", "trace=/sync,/^open,/^rename,/^unlink,pwrite64", "-o"])
             .args([&trace, &std::env::current_exe().unwrap()])
-            .args(["--ignored", "files_are_synced_once_before_the_rows"])
+            .args(["--ignored", "files_are_synced_together_before_the_rows"])
             .env(TRACED_DIRECTORY, provider.folder.path())
             .status();
         assert!(status.unwrap().success());
@@ -165,10 +165,10 @@ async fn files_are_synced_once_before_the_rows() {
         let commit = lines("pwrite64(", "/restored/gateway.db-wal");
         for (files, completion) in [("/backup/files", rename), ("/restored/files", commit)] {
             let (created, synced) = (lines("O_EXCL", &format!("{files}/sealed/")), lines("syncfs(", files));
-            assert_eq!((created.len(), synced.len()), (mail_count, 1), "{files}");
-            assert!(created.last() < synced.last() && synced.last() < completion.last(), "{files}");
+            assert_eq!(created.len(), mail_count, "{files}");
+            assert!(created.last() < synced.first() && synced.last() < completion.last(), "{files}");
         }
-        file_sync_counts.push(lines("sync(", "/files").len());
+        file_sync_counts.push(lines("sync(", "/files").len() + lines("syncfs(", "/files").len());
     }
     assert_eq!(file_sync_counts[0], file_sync_counts[1], "no file has a sync of its own");
 }
