@@ -69,10 +69,10 @@ async fn stale_share_copies_recover_nothing() {
     old_cluster.launch(0).unwrap();
     let runs_epoch_1 = async || old_cluster.status(0).await.ok().filter(|status| status.epoch == 1);
     eventually("the old server to run epoch 1", runs_epoch_1).await.unwrap();
-    let refused =
-        shell.expect_failure(75, &format!("change apply --ignore-old-servers --dir % {change}")).await;
-    assert_contains(&refused, "old servers still run epoch 1: n1");
-    assert_contains(&refused, ADVICE);
+    let refused = shell.run(&format!("change apply --ignore-old-servers --dir % {change}")).await;
+    assert_eq!(refused.code, Some(75), "{}", refused.err);
+    assert_contains(&refused.err, "old servers still run epoch 1: n1");
+    assert_contains(&refused.err, ADVICE);
     old_cluster.kill(0).unwrap();
     cluster.kill(0).unwrap();
 
