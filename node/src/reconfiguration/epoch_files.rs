@@ -96,7 +96,7 @@ impl EpochFilePaths {
 
     /// Fails if a marker that restricts voting cannot be read, so that an I/O error is not taken for its absence.
     ///
-    /// Claims are such a promise too, in a directory that the [migration](crate::migrate) could not read at the start.
+    /// Claims are such a promise too, in a directory that the migration could not read at the start.
     pub fn check_markers(&self) -> Result<(), Error> {
         if may_exist(&self.unmigrated_claims) {
             let source = io::Error::other("the file is not migrated yet: restart the server");
