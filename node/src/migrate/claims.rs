@@ -152,7 +152,7 @@ async fn store(
     let (mut ops, mut blocked) = (WriteOps::new(), 0);
     for exchange in claims_file::merge(&kept_mails.claims, kept_mails.min_claimants) {
         let exchange = exchange.map_err(|error| store::Error::io(&epoch.config.data, &error))?;
-        // What the importer has stored meanwhile rests on closings, and may have a quorum certificate.
+        // A state that the importer has stored meanwhile rests on closings, and may have a quorum certificate.
         if !is_proved(&exchange) && !previous_epoch::has_inherited(witness, &exchange)? {
             previous_epoch::put_inherited(&mut ops, &exchange, &blocked_state);
             blocked += 1;

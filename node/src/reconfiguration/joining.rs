@@ -34,7 +34,7 @@ use crate::keys::{
     self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, Passphrase, atomic_file, read_passphrase,
 };
 
-/// What to do when a recovery would continue an epoch that has a successor.
+/// The advice for a recovery that would continue an epoch that has a successor.
 pub const STALE_SHARES_ADVICE: &str = "A recovery needs key shares of the newest epoch that has begun. If too few are \
     left, create a new cluster, and keep the backup for its proofs: \
     docs/operating/recovery.md#only-stale-share-backups-are-left";

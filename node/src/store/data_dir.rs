@@ -72,7 +72,7 @@ impl DataDir {
         Ok(read_identity(path)?.map(|stored| stored.format))
     }
 
-    /// Makes the versions that lack this format refuse the directory, for good.
+    /// Makes the versions that lack this format refuse the directory permanently.
     pub(crate) fn raise_format(&self, format: u32) -> Result<(), Error> {
         if Self::format(&self.path)? < Some(format) {
             write_identity(&self.path, &self.identity, format)?;

@@ -23,7 +23,7 @@ use super::{DAMAGED, Error, OldData, revocations, verify};
 use crate::evidence::{IncompleteEpoch, Progress};
 use crate::{local_servers, settings};
 
-/// What releases up to 0.8.0 stored as the size of the last log before abandoned epochs. No copy reaches it, so that
+/// The size that releases up to 0.8.0 stored for the last log before abandoned epochs. No copy reaches it, so that
 /// epoch stays partial, and the server rules out no verdict that they may have.
 const ABANDONED_LOG_SIZE: u64 = u64::MAX;
 

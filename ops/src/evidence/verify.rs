@@ -63,7 +63,7 @@ pub fn verify(
     verify_with_limits(input, trust, MemoryLimits::DEFAULT, None, progress)
 }
 
-/// What the valid logs among several copies have had, so that the next copy need not verify it again.
+/// The tokens of the valid logs among several copies, so that the next copy need not verify them again.
 #[derive(Default)]
 pub(crate) struct VerifiedTokens {
     /// Of each token with its leaf: see [`token_digest`].

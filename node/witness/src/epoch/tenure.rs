@@ -63,7 +63,7 @@ pub enum HandoverStage {
     Deciding,
     /// It submits no new commands.
     Stopped,
-    /// It no longer votes or gives signature shares, for good.
+    /// It never votes or gives signature shares again.
     Frozen,
 }
 

@@ -291,7 +291,7 @@ impl Machine {
         }
     }
 
-    /// What a server may have converted. Any quorum's claims can block the exchange.
+    /// The states that a server may have converted. Any quorum's claims can block the exchange.
     fn conversions(&self, state: &State) -> Vec<Knowledge> {
         if self.1 == FirstHandOver::Closings || state.epoch > 0 {
             return Vec::new();

@@ -39,7 +39,7 @@ pub trait Storage {
 
     fn tenure(&self) -> &Tenure;
     fn revocations(&self) -> &RevocationsInForce;
-    /// What [`closing::status`](crate::epoch::closing::status) says of an older exchange.
+    /// The [`closing::status`](crate::epoch::closing::status) of an older exchange.
     fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
 
     // The witness database: this member's own choices. Each is synced before it is signed, and must survive crashes,

@@ -330,7 +330,7 @@ impl Cluster<'_> {
         true
     }
 
-    /// What a member reports in place of an import that it can no longer make.
+    /// The `since` that a member reports in place of an import that it can no longer make.
     fn unknown_past_until(&self, seat: Seat) -> Option<Timestamp> {
         self.member(seat).storage.tenure().boundary().filter(|_| seat.0 == self.oldest_epoch)
     }
