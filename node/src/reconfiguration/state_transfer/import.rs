@@ -26,6 +26,7 @@ use tracing::{debug, info};
 use super::{Error, from_wire};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
+use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::ledger::{InheritedMailStatus, PreviousEpochState};
 use crate::members::MemberChannel;
 use crate::members::{self, grpc_clients::connect};
@@ -62,6 +63,7 @@ pub struct StateImporter {
     pub(super) latest_blank_since: Mutex<Timestamp>,
     import_locks: KeyedLock<ExchangeId>,
     import_slots: Arc<Semaphore>,
+    log_throttle: LogThrottle<()>,
 }
 
 impl StateImporter {
@@ -100,6 +102,7 @@ impl StateImporter {
             latest_blank_since: Mutex::new(Timestamp::EPOCH),
             import_locks: KeyedLock::default(),
             import_slots: Arc::new(Semaphore::new(MAX_CONCURRENT_IMPORTS)),
+            log_throttle: LogThrottle::default(),
         })))
     }
 
@@ -218,6 +221,15 @@ impl StateImporter {
             } else {
                 self.evaluate_closings(exchange, closings.clone()).await
             };
+        }
+        // A quorum has answered, and nobody is left to ask.
+        if let Err(Error::Invalid(problem)) = &merged_closings {
+            let members = self.previous_view.members().iter().enumerate();
+            let silent_members = members.filter(|(index, _)| !closings.all.contains_key(index));
+            let silent = Vec::from_iter(silent_members.map(|(_, member)| member.name.as_str())).join(", ");
+            throttled!(self.log_throttle, () => warn, %exchange, silent, problem, "the old members' reports on a mail \
+                are inconclusive, which holds up the hand-over: start the silent members, or see the runbook \
+                \"An epoch cannot hand over\"");
         }
         merged_closings
     }

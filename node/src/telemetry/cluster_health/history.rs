@@ -247,7 +247,8 @@ impl<'a> Responses<'a> {
             )
         } else if !awaiting_hand_over.is_empty() {
             format!(
-                "the servers of epoch {epoch} have not handed their pending mails over to {} yet: keep them running",
+                "the servers of epoch {epoch} have not handed their pending mails over to {} yet: keep them running. \
+                 If that lasts, see the runbook \"An epoch cannot hand over\"",
                 awaiting_hand_over.join(", ")
             )
         } else if holder_count < needed {
