@@ -52,8 +52,9 @@ pub(crate) async fn level_rises_under_load(old: Release) {
     let mut upgrade = Box::pin(UpgradeCluster::start_released(old.clone(), settings)).await;
     let (new, pending_mail) = (upgrade.new.clone(), upgrade.parties.seal(&old).await);
     let proved_mail = upgrade.parties.exchange(&old).await;
-    let old_ctl = |words: &[&str]| ctl(words.to_vec()).cluster(&upgrade.cluster).release(&old);
     let change = upgrade.cluster.path().join("cluster.change").display().to_string();
+    let old_ctl =
+        |words: &[&str]| ctl(words.to_vec()).args(["--dir"]).args([upgrade.cluster.path()]).release(&old);
     std::fs::write(&change, old_ctl(&["key", "refresh"]).stdout().await.unwrap()).unwrap();
     old_ctl(&["change", "approve", &change]).expect(0).await;
 
