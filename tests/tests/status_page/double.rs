@@ -1,11 +1,11 @@
-//! A test double for a member: it has the member's real keys, and answers only `GetNodeStatus`, with a given status.
+//! A test double for a member: it has the member's real keys, and answers only with a given status and no conditions.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
-use fairpost_api::v1::{GetNodeStatusRequest, NodeStatus};
+use fairpost_api::v1::{NodeConditions, NodeStatus};
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_tests::Cluster;
@@ -28,7 +28,9 @@ impl Double {
         let listener = TcpListener::bind(config.listen).await.unwrap();
         let tls = Arc::new(server_config(&credentials).unwrap().into());
         let incoming = Incoming::new(listener, tls, IncomingOptions::default());
-        let server = Server::builder().add_service(FixedStatus(status));
+        let server = Server::builder()
+            .add_service(FixedResponse(status))
+            .add_service(FixedResponse(NodeConditions::default()));
         Self(tokio::spawn(async move { drop(server.serve_with_incoming(incoming).await) }))
     }
 }
@@ -40,22 +42,26 @@ impl Drop for Double {
 }
 
 #[derive(Clone)]
-struct FixedStatus(NodeStatus);
+struct FixedResponse<T>(T);
 
-impl NamedService for FixedStatus {
+impl NamedService for FixedResponse<NodeStatus> {
     const NAME: &'static str = "fairpost.v1.Admin";
 }
 
-impl UnaryService<GetNodeStatusRequest> for FixedStatus {
-    type Response = NodeStatus;
-    type Future = Ready<Result<Response<NodeStatus>, Status>>;
+impl NamedService for FixedResponse<NodeConditions> {
+    const NAME: &'static str = "fairpost.v1.Conditions";
+}
 
-    fn call(&mut self, _: Request<GetNodeStatusRequest>) -> Self::Future {
+impl<T: Clone> UnaryService<()> for FixedResponse<T> {
+    type Response = T;
+    type Future = Ready<Result<Response<T>, Status>>;
+
+    fn call(&mut self, _: Request<()>) -> Self::Future {
         ready(Ok(Response::new(self.0.clone())))
     }
 }
 
-impl Service<http::Request<Body>> for FixedStatus {
+impl<T: prost::Message + Clone + 'static> Service<http::Request<Body>> for FixedResponse<T> {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
