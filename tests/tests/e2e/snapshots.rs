@@ -45,7 +45,7 @@ async fn order_empty_entry(cluster: &Cluster) {
     eventually("an entry that decides nothing", ordered).await.unwrap();
 }
 
-/// Waits until these nodes have purged the applied entries, except the last two at most, from their Raft logs.
+/// Waits until these nodes have purged the applied entries, except the last few, from their Raft logs.
 async fn wait_for_purge(cluster: &Cluster, nodes: &[usize]) {
     for node in nodes {
         let probe = async || {
@@ -53,8 +53,10 @@ async fn wait_for_purge(cluster: &Cluster, nodes: &[usize]) {
             let text = cluster.metrics(*node).await.ok()?;
             let line = text.lines().find_map(|line| line.strip_prefix("fairpost_log_purged_index "))?;
             let purged: f64 = line.parse().ok()?;
-            // The last entries are purged only with the next one.
-            (purged + 2.0 >= status.applied_index as f64 && purged > 2.0).then_some(())
+            // The last entries are purged only with the next one that decides a mail. On a busy machine, repeated
+            // requests add entries that decide none.
+            let kept_count = 2 + status.sequence.saturating_sub(status.evidence_log_size);
+            (purged >= status.applied_index.saturating_sub(kept_count) as f64 && purged > 2.0).then_some(())
         };
         eventually("a purged log", probe).await.unwrap();
     }
