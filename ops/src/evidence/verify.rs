@@ -6,12 +6,10 @@ use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use fairpost_proto::evidence_log::{
-    EncodedToken, Error, FileTrailer, Header, PendingSignatures, Problem, Reader, Record, VerdictEvidence,
-    Verifier,
+    EncodedToken, Error, FileTrailer, Header, PendingSignatures, Reader, Record, VerdictEvidence, Verifier,
 };
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Timestamp};
-use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
@@ -66,7 +64,7 @@ pub fn verify(
 /// The tokens of the valid logs among several copies, so that the next copy need not verify them again.
 #[derive(Default)]
 pub(crate) struct VerifiedTokens {
-    /// Of each token with its leaf: see [`token_digest`].
+    /// Of each token with its leaf and statements: see [`evidence_digest`].
     digests: HashSet<Digest>,
     /// How many tokens were verified, in all copies.
     verification_count: usize,
@@ -82,9 +80,11 @@ pub(crate) fn verify_copy(
     verify_with_limits(input, trust, MemoryLimits::DEFAULT, Some(verified), progress)
 }
 
-/// The leaf has the exchange and the verdict, which the token signs.
-fn token_digest(leaf: &Leaf, token: &EncodedToken) -> Digest {
-    Digest::of_parts(&[leaf.hash().as_bytes(), token])
+/// The leaf has the verdict that the token signs, and the digests of the statements. A log from which those were erased
+/// does not vouch for them.
+fn evidence_digest(epoch: u32, leaf: &Leaf, evidence: &VerdictEvidence<EncodedToken>) -> Option<Digest> {
+    let has_statements = [u8::from(evidence.nro.is_some())];
+    Some(Digest::of_parts(&[&epoch.to_be_bytes(), leaf.hash().as_bytes(), &has_statements, &evidence.token?]))
 }
 
 fn verify_with_limits(
@@ -168,31 +168,27 @@ impl Section {
         known_digests: Option<&HashSet<Digest>>,
     ) -> (Option<Verifier<'t>>, Vec<Digest>, Option<Error>) {
         let Self { header, previous_time, records, mut failure } = self;
+        let epoch = header.epoch;
         // This cannot fail, because the same header was accepted for the whole log.
         let Ok(verifier) = Verifier::new(header, trust, 0) else { return (None, Vec::new(), failure) };
         let mut verifier = verifier.after(previous_time);
-        let [mut tokens, mut known_tokens] =
-            [(); 2].map(|()| PendingSignatures::new(trust.cluster(), trust.public_key()));
-        let (mut leaves, mut new_digests, mut any_token) = (Vec::new().into_iter(), Vec::new(), None);
+        let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
+        let (mut leaves, mut new_digests) = (Vec::new().into_iter(), Vec::new());
         for (record_number, offset, encoded) in records {
-            let digest = match &encoded {
-                Record::Entry(entry) if known_digests.is_some() => {
-                    leaves = entry.leaves.clone().into_iter();
-                    None
+            match (&encoded, known_digests) {
+                (Record::Entry(entry), Some(_)) => leaves = entry.leaves.clone().into_iter(),
+                (Record::Kept(evidence), Some(known_digests)) => {
+                    let digest = leaves.next().and_then(|leaf| evidence_digest(epoch, &leaf, evidence));
+                    if digest.is_some_and(|digest| known_digests.contains(&digest)) {
+                        verifier.take_verified(evidence);
+                        continue;
+                    }
+                    new_digests.extend(digest);
                 }
-                Record::Kept(evidence) => {
-                    leaves.next().zip(evidence.token).map(|(leaf, token)| token_digest(&leaf, &token))
-                }
-                _ => None,
-            };
-            let is_known = digest.zip(known_digests).is_some_and(|(digest, known)| known.contains(&digest));
-            new_digests.extend(digest.filter(|_| !is_known));
-            let (decoded, batch) = match is_known {
-                true => (decode_known(encoded, &mut any_token), &mut known_tokens),
-                false => (encoded.decode(), &mut tokens),
-            };
-            match decoded {
-                Ok(decoded) => verifier.take(decoded, batch),
+                _ => {}
+            }
+            match encoded.decode() {
+                Ok(decoded) => verifier.take(decoded, &mut tokens),
                 Err(problem) => {
                     failure = Some(Error::At { record: record_number, at: offset, problem });
                     break;
@@ -201,22 +197,6 @@ impl Section {
         }
         tokens.verify(&mut OsRng).iter().for_each(|invalid_token| verifier.refuse(invalid_token));
         (Some(verifier), new_digests, failure)
-    }
-}
-
-/// Decodes a record whose token needs no verification. Parsing a token is dear too, and the verifier only counts it, so
-/// the first one stands in for the others.
-fn decode_known(record: Record<EncodedToken>, any_token: &mut Option<Token>) -> Result<Record, Problem> {
-    match (record, *any_token) {
-        (
-            Record::Kept(VerdictEvidence { index, nro, evidence, dropped, acknowledgements, .. }),
-            token @ Some(_),
-        ) => Ok(Record::Kept(VerdictEvidence { index, nro, evidence, dropped, token, acknowledgements })),
-        (record, _) => record.decode().inspect(|decoded| {
-            if let Record::Kept(evidence) = decoded {
-                *any_token = evidence.token;
-            }
-        }),
     }
 }
 
@@ -295,7 +275,45 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_verified_once_in_all_valid_copies() {
+    fn statements_are_skipped_only_if_a_valid_copy_of_that_epoch_has_had_them() {
+        let (vectors, trust) = vectors("evidence_log.json");
+        let log = bytes(&vectors.iter().find(|vector| vector["name"] == "late").unwrap()["log"]);
+        // No valid copy can have this late receipt, so its finding shows whether the statements were verified.
+        let is_verified_after = |epoch, has_statements: bool| {
+            let (mut verified, mut leaves) = (VerifiedTokens::default(), Vec::new().into_iter());
+            let mut reader = Reader::new(log.as_slice());
+            while let Some(record) = reader.next().unwrap() {
+                match record {
+                    Record::Entry(entry) => leaves = entry.leaves.into_iter(),
+                    Record::Kept(VerdictEvidence {
+                        index,
+                        nro,
+                        evidence,
+                        dropped,
+                        token,
+                        acknowledgements,
+                    }) => {
+                        let (nro, token) =
+                            (nro.filter(|_| has_statements), token.map(|token| token.to_bytes()));
+                        let evidence =
+                            VerdictEvidence { index, nro, evidence, dropped, token, acknowledgements };
+                        verified.digests.extend(evidence_digest(epoch, &leaves.next().unwrap(), &evidence));
+                    }
+                    _ => {}
+                }
+            }
+            let report = verify_copy(log.as_slice(), &trust, &mut verified, &|_, _| ()).unwrap();
+            format!("{report:?}").contains("not before the deadline")
+        };
+        let cases = [(0, true), (0, false), (1, true)];
+        assert_eq!(
+            cases.map(|(epoch, has_statements)| is_verified_after(epoch, has_statements)),
+            [false, true, true]
+        );
+    }
+
+    #[test]
+    fn a_token_and_its_statements_are_verified_once_in_all_valid_copies() {
         let (vectors, trust) = vectors("evidence_log.json");
         let (honest, mut tokens) = (bytes(&vectors[0]["log"]), Vec::new());
         // Each token is the cluster's, but the second one has moved to another leaf.

@@ -29,8 +29,8 @@ use std::collections::HashMap;
 
 use super::duplicate_outcome_check::MailOutcomeSummary;
 use super::{
-    CheckKind, Entry, FileTrailer, Findings, Header, InvalidThresholdSignature, PendingSignatures,
-    PositionInLog, Record, RecordCounts, SignedRoot, VerdictEvidence, VerificationResult,
+    CheckKind, EncodedToken, Entry, FileTrailer, Findings, Header, InvalidThresholdSignature,
+    PendingSignatures, PositionInLog, Record, RecordCounts, SignedRoot, VerdictEvidence, VerificationResult,
 };
 use crate::cluster::cluster_config::View;
 use crate::cluster::trust::Trust;
@@ -156,9 +156,21 @@ impl<'t> Verifier<'t> {
             // `Reader` rejects a second header.
             Record::Header(_) => {}
             Record::Entry(entry) => self.check_entry(entry),
-            Record::Kept(leaf_evidence) => self.check_leaf_evidence(&leaf_evidence, tokens),
+            Record::Kept(leaf_evidence) => {
+                if let Some((index, leaf)) = self.check_leaf_evidence(&leaf_evidence, false)
+                    && let Some(token) = leaf_evidence.token
+                {
+                    tokens.add(self.log_number, index, leaf.exchange, leaf.verdict, token);
+                }
+            }
             Record::End(end) => self.check_trailer(&end),
         }
+    }
+
+    /// Like `take`, but verifies neither the token nor the parties' signatures. The caller must have seen the same leaf,
+    /// with the same token and with its statements, in a valid log of this epoch.
+    pub fn take_verified(&mut self, leaf_evidence: &VerdictEvidence<EncodedToken>) {
+        self.check_leaf_evidence(leaf_evidence, true);
     }
 
     /// Records that a token failed verification.
@@ -328,17 +340,17 @@ impl<'t> Verifier<'t> {
         Ok(member.name.clone())
     }
 
-    /// Checks the parties' signed messages (`Statements`) and the acknowledgements of the entry's next leaf, and queues
-    /// its token for verification.
-    fn check_leaf_evidence(&mut self, leaf_evidence: &VerdictEvidence, tokens: &mut PendingSignatures) {
+    /// Checks the parties' signed messages (`Statements`) and the acknowledgements of the entry's next leaf. Returns that
+    /// leaf and its index.
+    fn check_leaf_evidence<T>(
+        &mut self,
+        leaf_evidence: &VerdictEvidence<T>,
+        is_verified: bool,
+    ) -> Option<(u64, Leaf)> {
         // `Reader` returns evidence records only after their entry.
-        let Some(current) = &mut self.current_entry else { return };
+        let current = self.current_entry.as_mut()?;
         let (sequence, offset) = (current.entry.sequence, current.next_leaf);
-        let Some((leaf, hash)) =
-            current.entry.leaves.get(offset).copied().zip(current.leaf_hashes.get(offset).copied())
-        else {
-            return;
-        };
+        let (leaf, hash) = (*current.entry.leaves.get(offset)?, *current.leaf_hashes.get(offset)?);
         current.next_leaf += 1;
         let first_index = self.result.log.size().saturating_sub(current.leaf_hashes.len() as u64);
         let index = first_index.saturating_add(offset as u64);
@@ -354,7 +366,7 @@ impl<'t> Verifier<'t> {
         if leaf.round > VotingRound::FIRST {
             self.result.counts.later_rounds += 1;
         }
-        if let Err(problem) = self.check_party_messages(&leaf, leaf_evidence) {
+        if let Err(problem) = self.check_party_messages(&leaf, leaf_evidence, is_verified) {
             self.add_finding(CheckKind::Statements, position, problem);
         }
         if let Some(deleted_at) = leaf_evidence.dropped
@@ -374,15 +386,18 @@ impl<'t> Verifier<'t> {
             (summary.has_token, summary.evidence_deleted) =
                 (leaf_evidence.token.is_some(), leaf_evidence.nro.is_none());
         }
-        if let Some(token) = leaf_evidence.token {
-            self.result.counts.tokens += 1;
-            tokens.add(self.log_number, index, leaf.exchange, leaf.verdict, token);
-        }
+        self.result.counts.tokens += u64::from(leaf_evidence.token.is_some());
+        Some((index, leaf))
     }
 
     /// Checks that the parties' signed messages justify the leaf, or were deleted (`dropped`) only after the retention
     /// period.
-    fn check_party_messages(&mut self, leaf: &Leaf, leaf_evidence: &VerdictEvidence) -> Result<(), String> {
+    fn check_party_messages<T>(
+        &mut self,
+        leaf: &Leaf,
+        leaf_evidence: &VerdictEvidence<T>,
+        is_verified: bool,
+    ) -> Result<(), String> {
         let Some(nro) = &leaf_evidence.nro else {
             self.result.counts.dropped += 1;
             let retain_until = leaf.time.plus(self.view.parameters().retention);
@@ -411,6 +426,10 @@ impl<'t> Verifier<'t> {
                 describe(expected),
                 describe(found)
             ));
+        }
+        // The leaf's digests have just tied these bytes to those that were verified.
+        if is_verified {
+            return Ok(());
         }
         let verified_evidence = evidence::check(self.view, leaf.verdict, nro, evidence, leaf.time)
             .map_err(|error| error.to_string())?;
