@@ -1,16 +1,19 @@
 //! Signing with a key in an HSM, for seals and for CAs.
 
 mod mechanism;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error as Pkcs11Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::{Session, UserType};
+use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
 use fairpost_proto::ids::Digest;
 
@@ -19,7 +22,10 @@ pub(crate) use mechanism::{Hash, Scheme};
 
 /// A module's state is global to the process, so all keys in it share one lock: none must finalize the module while
 /// another one signs.
-static MODULES: Mutex<BTreeMap<PathBuf, Weak<Mutex<Module>>>> = Mutex::new(BTreeMap::new());
+static MODULES: Mutex<BTreeMap<PathBuf, Weak<RwLock<Module>>>> = Mutex::new(BTreeMap::new());
+
+/// How many signatures one key makes at once, each in a session of its own.
+pub(crate) const MAX_SESSIONS: usize = 8;
 
 const P256_OID: &[u8] = b"\x06\x08\x2A\x86\x48\xCE\x3D\x03\x01\x07";
 
@@ -39,7 +45,7 @@ type Verifier<'v> = &'v dyn Fn(&[u8]) -> bool;
 /// A key on a token.
 pub(crate) struct HsmKey {
     path: PathBuf,
-    module: Arc<Mutex<Module>>,
+    module: Arc<RwLock<Module>>,
     token_label: String,
     key_label: String,
     pin: AuthPin,
@@ -85,6 +91,13 @@ impl Library {
     }
 }
 
+/// A token stays logged in, also for further sessions, as long as one of its sessions is open.
+struct Login {
+    context: Pkcs11,
+    slot: Slot,
+    session: Session,
+}
+
 impl Module {
     fn reset(&mut self) {
         self.connections.clear();
@@ -118,7 +131,6 @@ impl HsmKey {
         message: &[u8],
         verifier: Option<Verifier<'_>>,
     ) -> Result<Vec<u8>, Error> {
-        let mut module = self.module.lock().unwrap_or_else(PoisonError::into_inner);
         let sign = |connection: &Connection| {
             let signature = connection.sign(scheme, hash, message, &self.pin)?;
             if verifier.is_some_and(|verifies| !verifies(&signature)) {
@@ -129,7 +141,18 @@ impl HsmKey {
             }
             Ok(signature)
         };
-        let result = match module.connections.get(&(self.login_id, self.key_label.clone())).map(sign) {
+        let connection_id = (self.login_id, self.key_label.clone());
+        let shared_module = self.module.read().unwrap_or_else(PoisonError::into_inner);
+        // Concurrent attempts with a wrong PIN could lock the token.
+        let connection = shared_module.connections.get(&connection_id);
+        if let Some(Ok(signature)) =
+            connection.filter(|connection| !connection.needs_pin_per_signature).map(sign)
+        {
+            return Ok(signature);
+        }
+        drop(shared_module);
+        let mut module = self.module.write().unwrap_or_else(PoisonError::into_inner);
+        let result = match module.connections.get(&connection_id).map(sign) {
             Some(result @ (Ok(_) | Err(Error::PinRejected))) => result,
             cached_attempt => {
                 // The cached session may have ended, so initialize the module again.
@@ -148,8 +171,8 @@ impl HsmKey {
     /// Generates the key on the token, and returns its public point.
     pub(crate) fn generate_p256(&self) -> Result<Vec<u8>, Error> {
         const POINT_BYTES: usize = 65;
-        let mut module = self.module.lock().unwrap_or_else(PoisonError::into_inner);
-        let session = self.log_in(&mut module, true)?;
+        let mut module = self.module.write().unwrap_or_else(PoisonError::into_inner);
+        let session = self.log_in(&mut module, true)?.session;
         if !self.find_keys(&session)?.is_empty() {
             return Err(Error::Configuration(format!("the HSM already has a key {:?}", self.key_label)));
         }
@@ -186,7 +209,7 @@ impl HsmKey {
         allows_several_keys: bool,
         sign: impl Fn(&Connection) -> Result<Vec<u8>, Error>,
     ) -> Result<Vec<u8>, Error> {
-        let session = self.log_in(module, false)?;
+        let session = self.log_in(module, false)?.session;
         let keys = self.find_keys(&session)?;
         let mut failure = Error::Configuration(format!(
             "the PKCS #11 token {:?} has {} private keys with the label {:?}; expected one",
@@ -215,7 +238,7 @@ impl HsmKey {
         session.find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY), label]).map_err(classify_error)
     }
 
-    fn log_in(&self, module: &mut Module, is_writing: bool) -> Result<Session, Error> {
+    fn log_in(&self, module: &mut Module, is_writing: bool) -> Result<Login, Error> {
         if module.rejected_logins.contains(&self.login_id) {
             return Err(Error::PinRejected);
         }
@@ -230,7 +253,9 @@ impl HsmKey {
         let session = if is_writing { context.open_rw_session(slot) } else { context.open_ro_session(slot) };
         let session = session.map_err(classify_error)?;
         match session.login(UserType::User, Some(&self.pin)) {
-            Ok(()) | Err(Pkcs11Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(session),
+            Ok(()) | Err(Pkcs11Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {
+                Ok(Login { context: context.clone(), slot, session })
+            }
             Err(Pkcs11Error::Pkcs11(
                 RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange,
                 _,

@@ -8,7 +8,7 @@ use openssl::error::ErrorStack;
 use openssl::pkcs12::Pkcs12;
 use openssl::pkey::{PKey, Private};
 use openssl::provider::Provider;
-use tokio::sync::Mutex;
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::algorithm::{self, Algorithm, UNSUPPORTED_KEY};
@@ -16,7 +16,7 @@ use super::http::REQUEST_TIMEOUT;
 use super::{Error, x509};
 use crate::armor;
 use crate::files::pem;
-use crate::pki::pkcs11::HsmKey;
+use crate::pki::pkcs11::{HsmKey, MAX_SESSIONS};
 
 /// A private key for PAdES seals.
 #[derive(Clone)]
@@ -26,14 +26,15 @@ pub struct PdfSigningKey(KeyStorage);
 enum KeyStorage {
     /// With the certificates that were in its file.
     Memory(PKey<Private>, Arc<[Vec<u8>]>),
-    Pkcs11(Arc<Mutex<HsmKey>>),
+    /// With a permit for each of its sessions.
+    Pkcs11(Arc<HsmKey>, Arc<Semaphore>),
 }
 
 impl fmt::Debug for PdfSigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
             KeyStorage::Memory(..) => "Key(in memory)",
-            KeyStorage::Pkcs11(_) => "Key(PKCS#11)",
+            KeyStorage::Pkcs11(..) => "Key(PKCS#11)",
         })
     }
 }
@@ -88,14 +89,15 @@ impl PdfSigningKey {
     /// Connects on first use, and again after a failure. A PIN that the token rejects is not tried a second time,
     /// because that would lock the token.
     pub fn pkcs11(module: &Path, token_label: &str, key_label: &str, pin: &str) -> Self {
-        Self(KeyStorage::Pkcs11(Arc::new(Mutex::new(HsmKey::new(module, token_label, key_label, pin)))))
+        let key = HsmKey::new(module, token_label, key_label, pin);
+        Self(KeyStorage::Pkcs11(Arc::new(key), Arc::new(Semaphore::new(MAX_SESSIONS))))
     }
 
     /// The certificates that were in the key's file, in DER.
     pub fn certificates(&self) -> &[Vec<u8>] {
         match &self.0 {
             KeyStorage::Memory(_, certificates) => certificates,
-            KeyStorage::Pkcs11(_) => &[],
+            KeyStorage::Pkcs11(..) => &[],
         }
     }
 
@@ -120,19 +122,22 @@ impl PdfSigningKey {
         let verifies = move |signature: &[u8]| {
             algorithm::verify(&certificate, &algorithm.identifier(), None, &message_copy, signature).is_ok()
         };
-        let hsm_key = match &self.0 {
-            KeyStorage::Pkcs11(hsm_key) => Arc::clone(hsm_key),
+        let (hsm_key, permits) = match &self.0 {
+            KeyStorage::Pkcs11(hsm_key, permits) => (Arc::clone(hsm_key), Arc::clone(permits)),
             KeyStorage::Memory(key, _) => {
                 let signature = algorithm.sign(key, &message).ok().filter(|signature| verifies(signature));
                 return signature
                     .ok_or_else(|| key_error("can't make the signatures that its certificate requires"));
             }
         };
-        // The lock is taken first, so that an HSM that hangs blocks one thread only.
+        // The permit is taken first, so that an HSM that hangs blocks only a few threads.
         let signing = async {
-            let hsm_key = hsm_key.lock_owned().await;
-            spawn_blocking(move || hsm_key.sign(algorithm.scheme, algorithm.hash, &message, Some(&verifies)))
-                .await
+            let permit = permits.acquire_owned().await;
+            spawn_blocking(move || {
+                let _permit = permit;
+                hsm_key.sign(algorithm.scheme, algorithm.hash, &message, Some(&verifies))
+            })
+            .await
         };
         match tokio::time::timeout(REQUEST_TIMEOUT, signing).await {
             Ok(Ok(result)) => Ok(result?),

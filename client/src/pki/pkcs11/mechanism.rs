@@ -1,15 +1,19 @@
 //! One signature, with whichever mechanism the token offers for it.
 
+use std::sync::{Condvar, Mutex, PoisonError};
+
+use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error as Pkcs11Error, RvError};
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsPssParams};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
 use cryptoki::session::{Session, UserType};
+use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
 use ring::digest::{self, Context, Digest};
 
-use super::{Error, classify_error};
+use super::{Error, Login, MAX_SESSIONS, classify_error};
 use crate::files::der;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,25 +95,58 @@ fn mechanisms(scheme: Scheme, hash: Hash, message: &[u8]) -> Vec<(Mechanism<'sta
 }
 
 pub(super) struct Connection {
-    session: Session,
+    /// Concurrent calls open further sessions, and close them at once, since a token may allow only a few in all.
+    main_session: Mutex<Session>,
+    call_count: Mutex<usize>,
+    call_ended: Condvar,
+    context: Pkcs11,
+    slot: Slot,
     key: ObjectHandle,
-    /// Whether the key requires the PIN for each signature.
-    needs_pin_per_signature: bool,
+    pub(super) needs_pin_per_signature: bool,
 }
 
 impl Connection {
-    pub(super) fn new(session: Session, key: ObjectHandle) -> Self {
+    pub(super) fn new(Login { context, slot, session }: Login, key: ObjectHandle) -> Self {
         let attributes =
             session.get_attributes(key, &[AttributeType::AlwaysAuthenticate]).unwrap_or_default();
         Self {
-            session,
+            main_session: Mutex::new(session),
+            call_count: Mutex::new(0),
+            call_ended: Condvar::new(),
+            context,
+            slot,
             key,
             needs_pin_per_signature: attributes.contains(&Attribute::AlwaysAuthenticate(true)),
         }
     }
 
+    /// Waits while [`MAX_SESSIONS`] other calls sign.
     pub(super) fn sign(
         &self,
+        scheme: Scheme,
+        hash: Hash,
+        message: &[u8],
+        pin: &AuthPin,
+    ) -> Result<Vec<u8>, Error> {
+        let call_count = || self.call_count.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = self.call_ended.wait_while(call_count(), |count| *count >= MAX_SESSIONS);
+        *waiting.unwrap_or_else(PoisonError::into_inner) += 1;
+        let sign = |session: &Session| self.sign_in(session, scheme, hash, message, pin);
+        let result = if let Ok(session) = self.main_session.try_lock() {
+            sign(&session)
+        } else if let Ok(session) = self.context.open_ro_session(self.slot) {
+            sign(&session)
+        } else {
+            sign(&self.main_session.lock().unwrap_or_else(PoisonError::into_inner))
+        };
+        *call_count() -= 1;
+        self.call_ended.notify_one();
+        result
+    }
+
+    fn sign_in(
+        &self,
+        session: &Session,
         scheme: Scheme,
         hash: Hash,
         message: &[u8],
@@ -122,7 +159,7 @@ impl Connection {
         }
         let mut result = Err(Pkcs11Error::NotSupported);
         for (mechanism, input) in mechanisms {
-            result = self.sign_with(&mechanism, &input, pin);
+            result = self.sign_with(session, &mechanism, &input, pin);
             if !matches!(result, Err(Pkcs11Error::Pkcs11(RvError::MechanismInvalid, _))) {
                 break;
             }
@@ -147,17 +184,18 @@ impl Connection {
 
     fn sign_with(
         &self,
+        session: &Session,
         mechanism: &Mechanism<'_>,
         input: &[u8],
         pin: &AuthPin,
     ) -> Result<Vec<u8>, Pkcs11Error> {
         if !self.needs_pin_per_signature {
-            return self.session.sign(mechanism, self.key, input);
+            return session.sign(mechanism, self.key, input);
         }
         // The login must come between C_SignInit and C_Sign, which `cryptoki` only calls together. So sign in parts.
-        self.session.sign_init(mechanism, self.key)?;
-        self.session.login(UserType::ContextSpecific, Some(pin))?;
-        self.session.sign_update(input)?;
-        self.session.sign_final()
+        session.sign_init(mechanism, self.key)?;
+        session.login(UserType::ContextSpecific, Some(pin))?;
+        session.sign_update(input)?;
+        session.sign_final()
     }
 }
