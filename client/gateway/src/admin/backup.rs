@@ -8,7 +8,7 @@
 //! - The rows are a consistent snapshot. Files are written before the rows that refer to them, so none is missing.
 //! - `gateway.db` is renamed into place last: a backup that was interrupted has none, and is not restored.
 //! - A restore requires an empty database, and writes all rows in one transaction, after the files.
-//! - The files are synced together, before that rename or commit (`tests::files_are_synced_once_before_the_rows`).
+//! - The files are synced together, before that rename or commit (`tests::files_are_synced_together_before_the_rows`).
 //! - No gateway starts on what a failed restore leaves.
 //! - Each is recorded in the journal first. A backup and a restore go on if that fails.
 

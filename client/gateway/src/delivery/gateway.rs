@@ -61,6 +61,8 @@ pub struct Gateway {
     pub(crate) portal_oidc: Arc<BTreeMap<String, OpenIdProvider>>,
     pub(crate) scanner: Option<Arc<Scanner>>,
     pub(crate) health: Arc<condition::HealthState>,
+    /// Held while a mail is charged to a quota.
+    pub(crate) quota_lock: Arc<tokio::sync::Mutex<()>>,
     /// The customers that have been in the configuration files ever since they were loaded.
     served_domains: Arc<Mutex<BTreeSet<String>>>,
     /// The gateway that the last configuration reload has built.
@@ -118,6 +120,7 @@ impl Gateway {
         webhooks.is_demo = config.is_demo;
         let (is_stopping, _) = watch::channel(false);
         Ok(Arc::new(Self {
+            quota_lock: Arc::default(),
             portal_oidc: open_portal_oidc_providers(&config)?,
             scanner: config.scanner.as_ref().map(|settings| Arc::new(Scanner::new(settings))),
             served_domains: customer_domains::served_domains(&config),

@@ -72,10 +72,15 @@ impl SlowService {
 
     /// Serves a key directory without cards, or a bucket without files. Returns its URL.
     pub(crate) async fn serve_not_found(&self) -> String {
+        self.serve(StatusCode::NOT_FOUND).await
+    }
+
+    /// Answers every request with this status. Returns its URL.
+    pub(crate) async fn serve(&self, status: StatusCode) -> String {
         let service = self.clone();
         serve_http(Router::new().fallback(move || async move {
             service.call().await;
-            StatusCode::NOT_FOUND
+            status
         }))
         .await
     }

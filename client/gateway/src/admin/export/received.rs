@@ -18,15 +18,20 @@ impl Export<'_> {
     pub(super) async fn add_received(&mut self, mails: &[ReceivedMail]) -> anyhow::Result<()> {
         let (agent, includes_content) = (&RecipientAgent::new(self.gateway), self.includes_content);
         for group in mails.chunks(concurrently::MAX_JOBS) {
-            let files = concurrently::map(group, |mail| files(agent, mail, includes_content)).await;
-            for (mail, mut files) in group.iter().zip(files) {
-                // One at a time, since each letter takes a temporary file of its size.
-                if includes_content {
-                    let letter = Box::pin(documents::received_letter(agent, mail)).await;
-                    files.push((
-                        "letter.eml",
-                        letter.map(|letter| letter.map(Into::into)).map_err(Into::into),
-                    ));
+            let prepared = concurrently::map(group, |mail| async move {
+                let mut files = Box::pin(files(agent, mail, includes_content)).await;
+                // Large letters are read one at a time, since each takes a temporary file of its size.
+                let is_postponed = includes_content
+                    && agent.gateway.store.is_large_mail(&mail.exchange).await.unwrap_or(true);
+                if includes_content && !is_postponed {
+                    files.extend(Box::pin(letter(agent, mail)).await);
+                }
+                (files, is_postponed)
+            })
+            .await;
+            for (mail, (mut files, is_postponed)) in group.iter().zip(prepared) {
+                if is_postponed {
+                    files.extend(Box::pin(letter(agent, mail)).await);
                 }
                 self.write_received(mail, files).await?;
             }
@@ -55,6 +60,11 @@ impl Export<'_> {
         self.summary.received_mails += 1;
         Ok(index.write_record(row.iter().map(|cell| spreadsheet_cell(cell)))?)
     }
+}
+
+async fn letter(agent: &RecipientAgent, mail: &ReceivedMail) -> Files {
+    let letter = Box::pin(documents::received_letter(agent, mail)).await;
+    vec![("letter.eml", letter.map(|letter| letter.map(Into::into)).map_err(Into::into))]
 }
 
 async fn files(agent: &RecipientAgent, mail: &ReceivedMail, includes_content: bool) -> Files {

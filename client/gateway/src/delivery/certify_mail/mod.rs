@@ -23,6 +23,7 @@ mod header_tap;
 mod letter;
 pub(crate) mod mail_header;
 mod malware;
+mod prepared;
 mod preview;
 mod quota;
 mod rejection;
@@ -46,14 +47,16 @@ use tokio::task::spawn_blocking;
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 pub use crate::model::WaivedAuthFactor;
-use crate::model::{
-    Mail, MailForPickup, MailOptions, Repetition, Stage, Task, domain, opening_file, random_id, sealed_file,
-};
+use crate::model::{Mail, MailOptions, Repetition, Stage, domain, opening_file, random_id, sealed_file};
 use crate::storage::files::{EncryptingWriter, SpooledBuffer};
 pub(crate) use daily_limit::DailyLimit;
 use deadline::Deadline;
 use header_tap::HeaderTap;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, max_attachment_bytes};
+#[cfg(test)]
+pub(crate) use prepared::MAX_CONCURRENT_COPIES;
+use prepared::{AdmittedMail, Pending};
+pub(crate) use prepared::{PreparedMails, max_concurrent_copies};
 pub(crate) use preview::{Preview, preview};
 pub(crate) use quota::{check_quota, check_quota_for_all, quota_left};
 pub use rejection::{SmtpStatus, SubmissionRejection};
@@ -61,9 +64,6 @@ pub(crate) use sender_options::MISSING_NUMBER_MESSAGE;
 pub use sender_options::{MailOptionName, RequestedOptions};
 pub(crate) use sms_tag::SmsTag;
 use validation::ValidatedMail;
-
-/// Half of the scans that can run at once, so that other requests find the scanner free.
-pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
 
 /// A mail that a customer wants certified, for one recipient.
 #[derive(Debug)]
@@ -116,17 +116,21 @@ pub(crate) async fn submit(
     gateway: &Gateway,
     submission: SubmittedMail<impl Into<SpooledBuffer>>,
 ) -> Result<(Mail, Option<Repetition>), SubmissionRejection> {
+    let admitted = Box::pin(admit(gateway, submission)).await?;
+    Box::pin(Box::pin(admitted.seal(gateway)).await?.commit(gateway)).await
+}
+
+/// Runs the checks of [`submit`], including the scan for malware, and stores nothing.
+async fn admit(
+    gateway: &Gateway,
+    submission: SubmittedMail<impl Into<SpooledBuffer>>,
+) -> Result<Pending<AdmittedMail>, SubmissionRejection> {
     let mut validated = validate(gateway, submission).await?;
-    let option_digests = validated.option_digests.clone();
-    let as_repetition = |earlier_mail: Mail| {
-        repetition::compare(&earlier_mail, &option_digests).map(|repetition| (earlier_mail, Some(repetition)))
-    };
     let store = &gateway.store;
-    let fingerprint = validated.fingerprint.clone();
-    if let Some(earlier_mail) =
-        store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?
-    {
-        return as_repetition(earlier_mail);
+    let earlier_mail = store.mail_by_fingerprint(&validated.fingerprint).await;
+    if let Some(earlier_mail) = earlier_mail.context("cannot look up the mail in the database")? {
+        let repetition = repetition::compare(&earlier_mail, &validated.option_digests)?;
+        return Ok(Pending::Repeated(Box::new(earlier_mail), repetition));
     }
     if gateway.health.has_wrong_file_store.load(std::sync::atomic::Ordering::Relaxed) {
         store.identify_file_store().await?;
@@ -134,49 +138,8 @@ pub(crate) async fn submit(
     check_quota(gateway, domain(&validated.sender), validated.size, 1).await?;
     let plan = Box::pin(plan_sealing(gateway, &mut validated)).await?;
     let validated = Box::pin(malware::scan(gateway, validated)).await?;
-    let limit = DailyLimit::of(gateway, &validated.sender, &plan.options);
-    Box::pin(limit.reserve()).await?;
-    let store_result = Box::pin(seal_and_store(gateway, validated, plan)).await;
-    if let Ok(Some(mail)) = store_result {
-        return Ok((mail, None));
-    }
-    Box::pin(limit.release()).await?;
-    store_result?;
-    let earlier_mail =
-        store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?;
-    as_repetition(earlier_mail.context("the mail was removed from the database in the meantime")?)
-}
-
-/// Returns `None` if a concurrent submission has stored the same mail, or if its mailing row is no longer pending.
-async fn seal_and_store(
-    gateway: &Gateway,
-    validated: ValidatedMail,
-    plan: SealingPlan,
-) -> Result<Option<Mail>, SubmissionRejection> {
-    let store = &gateway.store;
-    let (mail, header, identity) = Box::pin(seal(gateway, validated, plan)).await?;
-    let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
-    tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
-    tasks.extend(
-        gateway
-            .config
-            .is_customer(&mail.recipient)
-            .then(|| Task::Receive { exchange: mail.exchange.clone() }),
-    );
-    // Under CMP2 only the recipient or his own provider has the key that decrypts the mail, unless it was made here.
-    let has_pickup_here = mail.protocol == Protocol::Cmp1
-        || mail.options.needs_one_time_key()
-        || gateway.config.is_customer(&mail.recipient);
-    let delivery = has_pickup_here.then(|| mail_for_pickup(&mail, identity));
-    if store
-        .add_sealed_mail(&mail, Some(&header), delivery.as_ref(), &tasks)
-        .await
-        .context("cannot store the mail")?
-    {
-        return Ok(Some(mail));
-    }
-    store.discard_submission(&mail.exchange).await?;
-    Ok(None)
+    DailyLimit::of(gateway, &validated.sender, &plan.options).check(1).await?;
+    Ok(Pending::New(Box::new(AdmittedMail { validated, plan })))
 }
 
 /// Checks whether [`certify`] would reject `copies` copies of this mail, without storing anything.
@@ -330,12 +293,6 @@ pub(crate) async fn prefetch_cards(gateway: &Gateway, recipients: &[Address]) {
     .await;
 }
 
-/// How many copies of a mail of this size one request submits at once, since each waits for the scanner and the files.
-/// Copies that count towards a quota go singly, or they could refuse each other although some fit.
-pub(crate) const fn max_concurrent_copies(bytes: u64) -> usize {
-    if bytes < quota::MIN_COUNTED_BYTES { MAX_CONCURRENT_COPIES } else { 1 }
-}
-
 /// Who can sign the receipt.
 enum ReceiptSigner {
     Card(Box<Card>),
@@ -450,24 +407,6 @@ async fn seal(
         },
     };
     Ok((mail, header, recipient_identity))
-}
-
-/// The mail as its recipient sees it.
-fn mail_for_pickup(mail: &Mail, identity: Option<Vec<u8>>) -> MailForPickup {
-    MailForPickup {
-        link: random_id(),
-        exchange: mail.exchange.clone(),
-        cluster: mail.cluster.clone(),
-        sender: mail.sender.clone(),
-        recipient: mail.recipient.clone(),
-        language: mail.language.clone(),
-        protocol: if mail.options.needs_one_time_key() { Protocol::Cmp1 } else { mail.protocol },
-        created: mail.created,
-        expires: mail.expires,
-        identity,
-        verdict: None,
-        token: None,
-    }
 }
 
 struct SealingInputs {

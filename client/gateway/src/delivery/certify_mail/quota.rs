@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 
 /// Smaller mails neither count nor are refused, so a full quota stops no ordinary letter.
-pub(super) const MIN_COUNTED_BYTES: u64 = 1_000_000;
+const MIN_COUNTED_BYTES: u64 = 1_000_000;
 /// The default quota applies only to mails above the size limit for SMTP.
 const DEFAULT_QUOTA: u64 = 100_000_000_000;
 
@@ -63,9 +63,16 @@ pub(super) async fn reserve(
     if bytes < MIN_COUNTED_BYTES {
         return Ok(());
     }
-    // Counting before checking keeps concurrent submissions from exceeding the quota together.
+    let quota = quota_for(&gateway.config, domain, bytes);
+    // In turn, or the copies of one letter would all be refused although some fit.
+    let _turn = match quota {
+        Some(_) => Some(gateway.quota_lock.lock().await),
+        None => None,
+    };
+    check_quota(gateway, domain, bytes, 1).await?;
+    // Checking again after counting keeps several gateways from exceeding the quota together.
     gateway.store.count_mail_size(exchange, domain, bytes).await.context("cannot update the quota")?;
-    let Some(quota) = quota_for(&gateway.config, domain, bytes) else { return Ok(()) };
+    let Some(quota) = quota else { return Ok(()) };
     let used_bytes = gateway.store.stored_bytes(domain).await.context("cannot read the quota")?;
     let left = quota.saturating_sub(used_bytes.saturating_sub(bytes));
     if used_bytes > quota { Err(SubmissionRejection::Quota { left, quota }) } else { Ok(()) }

@@ -1,22 +1,27 @@
-//! Certifies a mailing's rows, one after the other, so that it works on one letter at a time. A row that has to
-//! query a key directory does that for the next rows too.
+//! Certifies a mailing's rows in their order. A row's task takes the next few rows along, so that they wait for outside
+//! services together.
 //!
-//! A row's task queues the next row whatever comes of its own, so a failing row holds up no other. The task may run any
-//! number of times, also at once: the store takes only one mail for a row.
+//! The task then queues the next waiting row whatever has come of its own, so a failing row holds up no other, and is
+//! retried by a task of its own. A task may run any number of times, also at once: the store takes only one mail for a
+//! row.
 //!
 //! Rows stay only a few ahead of the relay, so that their deadlines don't run while they wait. Deferred invitations
 //! don't count. A stop holds all that are not yet being submitted (`portal::tests::mailing::brake`).
 
+use anyhow::anyhow;
 use fairpost::{Address, Span, Timestamp};
+use futures::future::join_all;
 use tokio::task::spawn_blocking;
 
 use crate::common::concurrently;
 use crate::delivery::certify_mail::{
-    Letter, LetterFile, Mailbox, RequestedOptions, SubmissionRejection, SubmittedMail, certify,
-    needs_directory_query, prefetch_cards,
+    Letter, LetterFile, Mailbox, PreparedMails, RequestedOptions, SubmissionRejection, SubmittedMail,
+    max_concurrent_copies, needs_directory_query, prefetch_cards,
 };
 use crate::delivery::gateway::Gateway;
-use crate::model::mailing::{CommonLetter, MAX_IN_FLIGHT, Mailing, Row, UnsentReason, held_until};
+use crate::model::mailing::{
+    CommonLetter, MAX_IN_FLIGHT, Mailing, Row, StoredFile, UnsentReason, held_until,
+};
 use crate::model::reference::SENT_BY;
 use crate::model::{Mail, MailingPlace, SecondFactor, Task, TaskOutcome, is_same};
 use crate::storage::files::SpooledBuffer;
@@ -29,13 +34,14 @@ const ROW_RETRY_TIMEOUT: Span = Span::from_seconds(20 * 60);
 /// How often a held invitation checks whether its mailing has been resumed, in case it has missed the wake-up.
 const HOLD_POLL_INTERVAL: Span = Span::from_seconds(300);
 
-/// Certifies the mail to one recipient (row) of a mailing, and queues the next row. Waits while too many invitations
-/// are queued, and does nothing if the mailing has been restarted since `started_millis`.
+/// Certifies the mail to one recipient (row) of a mailing, and queues the next row. It works on `max_rows` rows at most.
+/// Waits while too many invitations are queued, and does nothing if the mailing was restarted since `started_millis`.
 pub(crate) async fn send_row(
     gateway: &Gateway,
     mailing_id: &str,
     started_millis: u64,
     row_number: u32,
+    max_rows: usize,
 ) -> anyhow::Result<TaskOutcome> {
     let store = &gateway.store;
     let Some(mailing) =
@@ -43,25 +49,17 @@ pub(crate) async fn send_row(
     else {
         return Ok(TaskOutcome::Done);
     };
-    let result = match store.waiting_row(mailing_id, row_number).await?.filter(|row| row.number == row_number)
-    {
-        Some(row) => {
-            let queued_times =
-                store.queued_invitation_times(mailing_id, row_number, gateway.relay.is_unavailable()).await?;
-            let now = fairpost::now();
-            if let Some(newest) = queued_times.iter().max().filter(|_| queued_times.len() >= MAX_IN_FLIGHT) {
-                let delay_millis = (now.distance(*newest).millis() / 20).clamp(50, 5000);
-                return Ok(TaskOutcome::Again(now.plus(Span::from_millis(delay_millis))));
-            }
-            if needs_directory_query(gateway, &row.recipient) {
-                let recipients =
-                    store.waiting_recipients(mailing_id, row_number, concurrently::MAX_JOBS).await?;
-                Box::pin(prefetch_cards(gateway, &recipients)).await;
-            }
-            Box::pin(certify_or_mark_unsent(gateway, &mailing, &row)).await
+    let (rows, mut result) = (store.row_group(mailing_id, row_number, max_rows).await?, Ok(()));
+    if !rows.is_empty() {
+        let queued_times =
+            store.queued_invitation_times(mailing_id, row_number, gateway.relay.is_unavailable()).await?;
+        let now = fairpost::now();
+        if let Some(newest) = queued_times.iter().max().filter(|_| queued_times.len() >= MAX_IN_FLIGHT) {
+            let delay_millis = (now.distance(*newest).millis() / 20).clamp(50, 5000);
+            return Ok(TaskOutcome::Again(now.plus(Span::from_millis(delay_millis))));
         }
-        None => Ok(()),
-    };
+        result = Box::pin(certify_rows(gateway, &mailing, rows)).await;
+    }
     match store.waiting_row(mailing_id, row_number.saturating_add(1)).await? {
         Some(Row { number, .. }) => {
             store
@@ -110,11 +108,46 @@ pub(crate) async fn hold_invitation(gateway: &Gateway, mail: &Mail) -> anyhow::R
     })))
 }
 
-/// Certifies a mailing row's mail, or records why it stays unsent. A temporary failure (`Later`) is returned for a
-/// retry, until the row has failed for too long.
-async fn certify_or_mark_unsent(gateway: &Gateway, mailing: &Mailing, row: &Row) -> anyhow::Result<()> {
+/// Certifies the first few of `rows`, and returns the result of the first. A later one that fails goes on waiting.
+async fn certify_rows(gateway: &Gateway, mailing: &Mailing, mut rows: Vec<Row>) -> anyhow::Result<()> {
+    let letter = gateway.store.mailing_letter(&mailing.id).await;
+    // The cards of the rows that are left out stay in the cache for the next task.
+    if rows.first().is_some_and(|row| needs_directory_query(gateway, &row.recipient)) {
+        let recipients: Vec<_> = rows.iter().map(|row| row.recipient.clone()).collect();
+        Box::pin(prefetch_cards(gateway, &recipients)).await;
+    }
+    let bytes = |files: &[StoredFile]| files.iter().map(|file| file.size).sum::<u64>();
+    let own_bytes = rows.iter().map(|row| bytes(&row.content.files)).max().unwrap_or(0);
+    let common_bytes = letter.iter().flatten().map(|letter| bytes(&letter.files)).sum::<u64>();
+    rows.truncate(max_concurrent_copies(own_bytes + common_bytes));
+    let composed_rows = concurrently::map(&rows, |row| compose_row(gateway, mailing, &letter, row)).await;
+    let (mut submissions, mut outcomes) = (Vec::new(), Vec::new());
+    for composed in composed_rows {
+        outcomes.push(composed.map(|composed| composed.map(|submission| submissions.push(submission)).err()));
+    }
+    let mut prepared = Box::pin(PreparedMails::new(gateway, submissions)).await;
+    for outcome in &mut outcomes {
+        if let Ok(None) = outcome {
+            *outcome = prepared.commit_next().await.map(|_| None);
+        }
+    }
+    let mut recordings = Vec::new();
+    for (row, outcome) in rows.iter().zip(outcomes) {
+        recordings.push(Box::pin(record_outcome(gateway, mailing, row, outcome)));
+    }
+    join_all(recordings).await.into_iter().next().unwrap_or(Ok(()))
+}
+
+/// Records why a row stays unsent; `Ok(None)` means that it has become a mail. A temporary failure (`Later`) is
+/// returned for a retry, until the row has failed for too long.
+async fn record_outcome(
+    gateway: &Gateway,
+    mailing: &Mailing,
+    row: &Row,
+    outcome: Result<Option<UnsentReason>, SubmissionRejection>,
+) -> anyhow::Result<()> {
     let store = &gateway.store;
-    let (reason, detail) = match Box::pin(certify_row(gateway, mailing, row)).await {
+    let (reason, detail) = match outcome {
         Ok(None) => {
             for file in &row.content.files {
                 store.remove_mailing_file(&file.id).await?;
@@ -153,28 +186,27 @@ fn unsent_reason(rejection: &SubmissionRejection) -> UnsentReason {
     }
 }
 
-/// Returns why the row stays unsent, or `None` if it has become a mail.
-async fn certify_row(
+/// Returns the row's mail, or why it stays unsent.
+async fn compose_row(
     gateway: &Gateway,
     mailing: &Mailing,
+    letter: &sqlx::Result<Option<CommonLetter>>,
     row: &Row,
-) -> Result<Option<UnsentReason>, SubmissionRejection> {
+) -> Result<Result<SubmittedMail, UnsentReason>, SubmissionRejection> {
     let store = &gateway.store;
-    let Some(author) = &mailing.author else { return Ok(Some(UnsentReason::NotPermitted)) };
-    let Some(letter) = store.mailing_letter(&mailing.id).await.map_err(anyhow::Error::from)? else {
-        return Ok(Some(UnsentReason::FileLost));
-    };
+    let Some(author) = &mailing.author else { return Ok(Err(UnsentReason::NotPermitted)) };
+    let letter = letter.as_ref().map_err(|error| anyhow!("cannot read the mailing's letter: {error}"))?;
+    let Some(letter) = letter else { return Ok(Err(UnsentReason::FileLost)) };
     let mut files = Vec::new();
     for file in row.content.files.iter().chain(&letter.files) {
         let Some(content) = store.files().read_usable(&draft_file_name(&file.id)).await? else {
             // The file is not lost if its volume is only unmounted.
             store.expect_own_files().await?;
-            return Ok(Some(UnsentReason::FileLost));
+            return Ok(Err(UnsentReason::FileLost));
         };
         files.push((file.name.clone(), content));
     }
-    let submission = submission(gateway, mailing, author, &letter, row, files).await?;
-    Box::pin(certify(gateway, submission)).await.map(|_| None)
+    Ok(Ok(submission(gateway, mailing, author, letter, row, files).await?))
 }
 
 /// Composes the mail to one recipient (row) of a mailing from the shared `letter` and these files, each a name and its

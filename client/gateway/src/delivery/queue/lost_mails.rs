@@ -49,18 +49,15 @@ pub(super) async fn notify_senders(gateway: &Gateway) -> anyhow::Result<()> {
         anyhow::Ok(None)
     })
     .await?;
-    let mut first_error = None;
-    for unnotified_mail in unnotified {
-        if let Some((orphan, sender, created)) = unnotified_mail
-            && let Err(error) = Box::pin(notify_once(gateway, orphan, &sender, created)).await
-        {
-            if gateway.relay.is_unavailable() {
-                return Err(error);
-            }
-            first_error.get_or_insert(error);
+    let unnotified: Vec<_> = unnotified.into_iter().flatten().collect();
+    let results = concurrently::try_map(&unnotified, |(orphan, sender, created)| async move {
+        match Box::pin(notify_once(gateway, orphan, sender, *created)).await {
+            Err(error) if gateway.relay.is_unavailable() => Err(error),
+            result => Ok(result),
         }
-    }
-    first_error.map_or(Ok(()), Err)
+    })
+    .await?;
+    results.into_iter().collect()
 }
 
 async fn notify_once(

@@ -53,6 +53,7 @@ use fairpost::{Span, Timestamp};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
+use crate::common::concurrently::MAX_JOBS;
 use crate::common::metrics;
 use crate::delivery::clock::ClockWatch;
 use crate::delivery::gateway::Gateway;
@@ -304,7 +305,7 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
             return Box::pin(erasure::complete(gateway, exchange)).await.map(|()| TaskOutcome::Done);
         }
         (Task::SendRow { mailing: id, start, number }, _) => {
-            return Box::pin(mailing::send_row(gateway, id, *start, *number)).await;
+            return Box::pin(mailing::send_row(gateway, id, *start, *number, MAX_JOBS)).await;
         }
         (Task::Summarize { mailing: id, watcher }, _) => {
             return Box::pin(mailing::summarize(gateway, id, *watcher, fairpost::now())).await;

@@ -8,7 +8,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use fairpost::address;
-use futures::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -21,7 +20,7 @@ use super::request_digest::RequestDigest;
 use super::submit::{idempotency_key, rejection_problem, submission_from_fields};
 use super::upload::{self, MULTIPART_FORM, Upload};
 use super::{MAX_BATCH_RECIPIENTS, SharedApi, body};
-use crate::delivery::certify_mail::{self, LetterFile, SubmittedMail};
+use crate::delivery::certify_mail::{self, LetterFile, PreparedMails, SubmittedMail};
 use crate::model::{ApiKey, Mail, MailObject, Repetition, is_same};
 use crate::storage::files::SpooledBuffer;
 
@@ -117,24 +116,22 @@ async fn send_missing(
             submission.requested.api_key = Some(key.id.clone());
             group_size =
                 certify_mail::max_concurrent_copies(submission.mail.size().map_err(Problem::internal)?);
-            submissions.push(Box::pin(certify_mail::submit(&api.gateway, submission)));
+            submissions.push(submission);
         }
-        // All run to their end, so that a problem names every mail that was sent.
-        let (results, mut first_rejection) = (join_all(submissions).await, None);
-        for (&index, result) in group.iter().zip(results) {
-            match result {
-                Ok((mail, repetition)) => {
-                    is_replay &= repetition.is_some();
-                    if let Some(slot) = mails.get_mut(index) {
-                        *slot = Some(MailObject::for_submission(&mail, repetition));
-                    }
-                    sent_mails.push(mail);
+        let mut prepared = Box::pin(PreparedMails::new(&api.gateway, submissions)).await;
+        for &index in group {
+            let (mail, repetition) = match prepared.commit_next().await {
+                Ok(result) => result,
+                Err(rejection) => {
+                    Box::pin(prepared.discard_rest()).await;
+                    return Err(rejection_problem(rejection));
                 }
-                Err(rejection) => first_rejection = first_rejection.or(Some(rejection)),
+            };
+            is_replay &= repetition.is_some();
+            if let Some(slot) = mails.get_mut(index) {
+                *slot = Some(MailObject::for_submission(&mail, repetition));
             }
-        }
-        if let Some(rejection) = first_rejection {
-            return Err(rejection_problem(rejection));
+            sent_mails.push(mail);
         }
     }
     let batch = Batch { mails: mails.into_iter().flatten().collect() };

@@ -51,7 +51,7 @@ pub(super) async fn sent_mails(user: &User, draft: &Draft) -> Result<Vec<Mail>, 
     let ids: Vec<&str> = draft.progress.mails.iter().map(String::as_str).collect();
     let mut mails = user.store().mails_by_id(&ids).await?;
     mails.retain(|mail| user.has_mailbox(&mail.sender));
-    mails.sort_by_key(|mail| mail.created);
+    mails.sort_by_key(|mail| ids.iter().position(|id| *id == mail.id));
     Ok(mails)
 }
 

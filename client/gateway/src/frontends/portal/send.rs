@@ -4,7 +4,7 @@
 //!
 //! - Only the revision that was previewed is sent, and only one request gets the lease to send it.
 //! - A retry skips the recipients who have their mail. After a crash it composes the same bytes with the same key,
-//!   which [`certify`] recognizes (`tests::sending`).
+//!   which [`PreparedMails`] recognizes (`tests::sending`).
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use axum::Extension;
 use axum::extract::{Path, Request};
 use axum::http::header::REFRESH;
 use axum::http::{HeaderValue, StatusCode};
-use fairpost::Span;
+use fairpost::{Address, Span};
 use maud::html;
 use tokio::time::{sleep, timeout};
 
@@ -23,7 +23,8 @@ use super::letter::Letter;
 use super::replacement::Replacements;
 use super::visit::{Failure, PageResult, User, redirect};
 use super::{deadline, layout, list, replacement};
-use crate::delivery::certify_mail::certify;
+use crate::common::concurrently;
+use crate::delivery::certify_mail::{PreparedMails, Preview, SubmittedMail, max_concurrent_copies};
 use crate::storage::store::portal_drafts::Draft;
 
 const LEASE_DURATION: Span = Span::from_seconds(60);
@@ -104,24 +105,57 @@ async fn certify_all(
         draft.progress.date = user.now.millis();
     }
     user.store().save_draft_progress(draft).await?;
-    for (recipient, _) in &letter.recipients {
-        let Some(files) = letter.open_files(user).await? else {
+    let max_group_size = max_concurrent_copies(letter.files.iter().map(|file| file.size).sum());
+    // The first mail goes alone: if the scanner refuses the content, that stops the letter after one scan.
+    let (first, others) = letter.recipients.split_at(letter.recipients.len().min(1));
+    for group in first.chunks(1).chain(others.chunks(max_group_size)) {
+        let composing =
+            concurrently::try_map(group, |(recipient, _)| compose(user, draft, &letter, recipient));
+        let Some(submissions) = Box::pin(composing).await?.into_iter().collect::<Option<Vec<_>>>() else {
             return Ok(vec![("files".to_owned(), user.translate("portal-file-lost"))]);
         };
-        let submission = letter.submission(user, draft, recipient, files).await?;
-        match Box::pin(certify(user.gateway(), submission)).await {
-            Ok(mail) => draft.progress.mails.push(mail.id),
+        let mut prepared = Box::pin(PreparedMails::new(user.gateway(), submissions)).await;
+        let problem =
+            Box::pin(commit_group(user, draft, &letter, group, &mut prepared, replaces_original)).await;
+        Box::pin(prepared.discard_rest()).await;
+        if let Some(problem) = problem? {
+            return Ok(vec![problem]);
+        }
+    }
+    if draft.progress.original.is_some() {
+        if replaces_original {
+            Box::pin(replacement::record(user, draft)).await?;
+        }
+        // Erase the original's personal details: the progress is kept after the draft's content is deleted.
+        draft.progress.original = None;
+        user.store().save_draft_progress(draft).await?;
+    }
+    Ok(Vec::new())
+}
+
+/// Sends the mails to these recipients up to the first that is rejected, and returns its problem.
+async fn commit_group(
+    user: &User,
+    draft: &mut Draft,
+    letter: &Letter,
+    recipients: &[(Address, Preview)],
+    prepared: &mut PreparedMails<'_>,
+    replaces_original: bool,
+) -> Result<Option<Problem>, Failure> {
+    for (recipient, _) in recipients {
+        match prepared.commit_next().await {
+            Ok((mail, _)) => draft.progress.mails.push(mail.id),
             Err(rejection) => {
                 if !rejection.is_temporary() {
-                    // Nothing of this mail was stored, so a later attempt can have its own date.
+                    // Nothing of this mail or a later one was sent, so another attempt can have its own date.
                     draft.progress.date = 0;
                 }
-                return Ok(vec![super::letter::explain_rejection(
+                return Ok(Some(super::letter::explain_rejection(
                     user,
                     &letter.subject,
                     recipient,
                     &rejection,
-                )]);
+                )));
             }
         }
         user.store().save_draft_progress(draft).await?;
@@ -134,15 +168,18 @@ async fn certify_all(
             Box::pin(replacement::record(user, draft)).await?;
         }
     }
-    if draft.progress.original.is_some() {
-        if replaces_original {
-            Box::pin(replacement::record(user, draft)).await?;
-        }
-        // Erase the original's personal details: the progress is kept after the draft's content is deleted.
-        draft.progress.original = None;
-        user.store().save_draft_progress(draft).await?;
-    }
-    Ok(Vec::new())
+    Ok(None)
+}
+
+/// `None` if an attachment is lost.
+async fn compose(
+    user: &User,
+    draft: &Draft,
+    letter: &Letter,
+    recipient: &Address,
+) -> anyhow::Result<Option<SubmittedMail>> {
+    let Some(files) = letter.open_files(user).await? else { return Ok(None) };
+    letter.submission(user, draft, recipient, files).await.map(Some)
 }
 
 /// The page of a draft that is being sent, or was.

@@ -147,12 +147,24 @@ impl Upload {
 
     /// Adds the files to the draft, and reads the fields among them. Returns the message for a file that is refused.
     pub(super) async fn attach(&mut self, user: &User, draft: &mut Draft) -> Result<Option<String>, Failure> {
-        let mut announced_file_bytes =
-            self.announced_bytes.saturating_sub(self.text_bytes as u64 + OVERHEAD_BYTES);
         let mut per_recipient_files = PerRecipientFiles::default();
         if draft.fields.is_mailing() && self.has_more_files() {
             per_recipient_files = PerRecipientFiles::of(user, draft).await?;
         }
+        let refusal = Box::pin(self.receive_files(user, draft, &mut per_recipient_files)).await;
+        // Also after a failure, so that an interrupted upload keeps what has arrived.
+        let late_refusal = Box::pin(per_recipient_files.store(user, draft)).await?;
+        Ok(refusal?.or(late_refusal))
+    }
+
+    async fn receive_files(
+        &mut self,
+        user: &User,
+        draft: &mut Draft,
+        per_recipient_files: &mut PerRecipientFiles,
+    ) -> Result<Option<String>, Failure> {
+        let mut announced_file_bytes =
+            self.announced_bytes.saturating_sub(self.text_bytes as u64 + OVERHEAD_BYTES);
         while let Some(mut part) = self.next_file.take() {
             self.last_file_field =
                 MAILING_FIELDS.into_iter().find(|name| part.name() == Some(name)).unwrap_or("files");
@@ -171,6 +183,10 @@ impl Upload {
                 }
                 self.read_fields(&mut draft.fields).await?;
                 continue;
+            }
+            // They count towards this file's allowance.
+            if let Some(refusal) = Box::pin(per_recipient_files.store(user, draft)).await? {
+                return Ok(Some(refusal));
             }
             let files = user.store().draft_files(&draft.id).await?;
             let allowance = UploadAllowance::of(user, &files).await?;

@@ -23,6 +23,12 @@ impl Store {
         read_count(&self.database.fetch_all(sqlx::query(query).bind(domain)).await?)
     }
 
+    /// Whether a customer has submitted this mail with more bytes than other providers can send by SMTP.
+    pub(crate) async fn is_large_mail(&self, exchange: &str) -> sqlx::Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM mail_sizes WHERE exchange = $1 AND bytes > 30000000");
+        Ok(self.database.fetch_optional(query.bind(exchange)).await?.is_some())
+    }
+
     /// Removes what was stored for an exchange that did not become a mail.
     pub(crate) async fn discard_submission(&self, exchange: &str) -> anyhow::Result<()> {
         self.files.remove(&opening_file(exchange)).await?;

@@ -22,14 +22,19 @@ fn ids(batch: &ApiResponse) -> Vec<Value> {
     batch.json()["mails"].as_array().unwrap().iter().map(|mail| mail["id"].clone()).collect()
 }
 
-/// `trigger` lets the first mail use up the daily limit, as concurrent requests would.
+fn count_files(path: &std::path::Path) -> usize {
+    std::fs::read_dir(path)
+        .map_or(1, |entries| entries.map(|entry| count_files(&entry.unwrap().path())).sum())
+}
+
+/// `trigger` lets each stored mail use up two more of the daily limit, as concurrent requests would.
 async fn check_limit_within_a_batch(database: &str, trigger: &str) {
     let api = ApiGateway::with_database(database, DAILY_LIMIT).await;
     api.gateway.store.execute_sql(trigger).await;
     let stopped = send_batch(&api, "a", 4).await;
     assert_eq!((stopped.problem().1, stopped.text("daily_limit")), ("mail_refused".into(), "mails".into()));
     let sent_ids = stopped.json()["mails"].as_array().unwrap().clone();
-    assert_eq!(sent_ids.len(), 1);
+    assert_eq!(sent_ids.len(), 2);
     for (count, code) in [(4, "mail_refused"), (3, "idempotency_key_reused"), (4, "mail_refused")] {
         let refused = send_batch(&api, "a", count).await;
         assert_eq!((refused.problem().1.as_str(), &refused.json()["mails"]), (code, &json!(sent_ids)));
@@ -39,7 +44,7 @@ async fn check_limit_within_a_batch(database: &str, trigger: &str) {
 
     api.gateway.store.execute_sql("DELETE FROM daily_counts").await;
     let completed = send_batch(&api.open_second().await, "a", 4).await;
-    assert_eq!((ids(&completed)[..1].to_vec(), completed.header("idempotent-replayed")), (sent_ids, None));
+    assert_eq!((ids(&completed)[..2].to_vec(), completed.header("idempotent-replayed")), (sent_ids, None));
     assert_eq!(values(&api, "/v1/mails", "mails", "to").await.len(), 4);
     api.gateway.store.execute_sql("DELETE FROM daily_counts").await;
     assert_eq!(send_batch(&api, "b", 1).await.status, 201, "a key that has sent nothing is free");
@@ -47,8 +52,8 @@ async fn check_limit_within_a_batch(database: &str, trigger: &str) {
 
 #[tokio::test]
 async fn a_stopped_batch_sends_only_the_rest() {
-    let trigger = "CREATE TRIGGER others AFTER INSERT ON mails WHEN NEW.recipient = 'a0@example.net' \
-                   BEGIN UPDATE daily_counts SET mails = mails + 5; END";
+    let trigger =
+        "CREATE TRIGGER others AFTER INSERT ON mails BEGIN UPDATE daily_counts SET mails = mails + 2; END";
     Box::pin(check_limit_within_a_batch("", trigger)).await;
 }
 
@@ -57,24 +62,26 @@ async fn a_stopped_batch_sends_only_the_rest() {
 async fn a_stopped_batch_continues_on_postgresql() {
     let server = Server::start();
     let trigger = "CREATE FUNCTION others() RETURNS trigger LANGUAGE plpgsql \
-                   AS 'BEGIN UPDATE daily_counts SET mails = mails + 5; RETURN NULL; END'; \
-                   CREATE TRIGGER others AFTER INSERT ON mails FOR EACH ROW \
-                   WHEN (NEW.recipient = 'a0@example.net') EXECUTE FUNCTION others()";
+                   AS 'BEGIN UPDATE daily_counts SET mails = mails + 2; RETURN NULL; END'; \
+                   CREATE TRIGGER others AFTER INSERT ON mails EXECUTE FUNCTION others()";
     Box::pin(check_limit_within_a_batch(&format!("database = '{}'", server.address("postgres")), trigger))
         .await;
 }
 
 #[tokio::test]
-async fn a_failure_names_the_mails_that_were_sent_beside_it() {
+async fn a_batch_sends_nothing_after_its_first_failure() {
     let api = ApiGateway::new().await;
-    let trigger = "CREATE TRIGGER fault BEFORE INSERT ON mails WHEN NEW.recipient = 'a2@example.net' \
+    let trigger = "CREATE TRIGGER fault AFTER INSERT ON mails WHEN NEW.recipient = 'a2@example.net' \
                    BEGIN SELECT RAISE(ABORT, 'fault'); END";
     api.gateway.store.execute_sql(trigger).await;
     let stopped = send_batch(&api, "a", 7).await;
     assert_eq!(stopped.status / 100, 5);
+    assert_eq!(values(&api, "/v1/mails", "mails", "to").await.len(), 2);
+    // The failed mail keeps its files, since its transaction may have been committed.
+    assert_eq!(count_files(&api.gateway.config.data.join("files/sealed")), 3);
     api.gateway.store.execute_sql("DROP TRIGGER fault").await;
     let all = ids(&send_batch(&api, "a", 7).await);
-    assert_eq!(stopped.json()["mails"], json!([0, 1, 3, 4].map(|index| &all[index])));
+    assert_eq!(stopped.json()["mails"], json!(all[..2]));
     assert_eq!(values(&api, "/v1/mails", "mails", "to").await.len(), 7);
 }
 

@@ -58,5 +58,5 @@ async fn another_customer_sends_while_a_batch_waits_for_the_scanner() {
 
 #[test]
 fn large_mails_are_submitted_fewer_at_once() {
-    assert_eq!([0, 999_999, 1_000_000].map(max_concurrent_copies), [4, 4, 1]);
+    assert_eq!([0, 30_000_000, 30_000_001].map(max_concurrent_copies), [4, 4, 1]);
 }

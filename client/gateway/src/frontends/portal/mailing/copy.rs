@@ -8,6 +8,7 @@ use tokio::task::spawn_blocking;
 
 use super::access::VisibleMailing;
 use super::downloads::BATCH_SIZE;
+use crate::common::concurrently;
 use crate::frontends::portal::draft_state::MAX_DRAFTS;
 use crate::frontends::portal::stored_letter::StoredLetter;
 use crate::frontends::portal::visit::{Failure, PageResult, User, redirect};
@@ -64,14 +65,20 @@ async fn fields_from_sent_mail(
     visible_mailing: &VisibleMailing,
 ) -> Result<Option<Fields>, Failure> {
     for rows in visible_mailing.rows.chunks(BATCH_SIZE) {
-        for mail in
-            visible_mailing.row_details(user, rows).await?.into_iter().filter_map(|entry| entry.first_mail)
-        {
-            if let Some(mut letter) = Box::pin(StoredLetter::open(user.gateway(), &mail)).await? {
+        let entries = visible_mailing.row_details(user, rows).await?;
+        let mails: Vec<_> = entries.into_iter().filter_map(|entry| entry.first_mail).collect();
+        // Usually the first one can be read.
+        let (first, others) = mails.split_at(mails.len().min(1));
+        for group in first.chunks(1).chain(others.chunks(concurrently::MAX_JOBS)) {
+            let letters =
+                concurrently::try_map(group, |mail| StoredLetter::open(user.gateway(), mail)).await?;
+            if let Some((mail, mut letter)) =
+                group.iter().zip(letters).find_map(|(mail, letter)| Some((mail, letter?)))
+            {
                 let text_and_files = spawn_blocking(move || letter.read_text_and_files()).await??;
                 let days =
                     deadline::default_days(user, user.mailbox(mail.sender.as_str()).unwrap_or(&user.address));
-                return Ok(Some(send_again::copied_fields(user, &mail, &text_and_files, days)));
+                return Ok(Some(send_again::copied_fields(user, mail, &text_and_files, days)));
             }
         }
     }

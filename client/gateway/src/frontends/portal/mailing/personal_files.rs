@@ -6,13 +6,16 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
+use futures::future::join_all;
 use multer::Field;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
+use crate::common::concurrently::MAX_JOBS;
 use crate::delivery::certify_mail::{max_attachment_bytes, quota_left};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::model::{domain, sanitized_line};
+use crate::storage::files::EncryptingWriter;
 use crate::storage::store::portal_drafts::Draft;
 
 /// The limit on the texts and files of all letters together.
@@ -20,12 +23,23 @@ pub(super) const MAX_MAILING_BYTES: u64 = 2_000_000_000;
 const MAX_FILES: usize = 2000;
 /// No file system has longer names, so none is cut.
 const MAX_NAME_CHARS: usize = 255;
+/// A larger file waits for no others, since it takes temporary space meanwhile.
+const MAX_WAITING_FILE_BYTES: u64 = 30_000_000;
 
 #[derive(Default)]
 pub(in crate::frontends::portal) struct PerRecipientFiles {
     /// Maps the digest of a file's name and content to that of its content alone, which version 0.5.0 did not store.
     digests: BTreeMap<String, Option<String>>,
     bytes: u64,
+    /// Those that are received, and wait to be stored together.
+    unstored_files: Vec<ReceivedFile>,
+}
+
+struct ReceivedFile {
+    name: String,
+    size: u64,
+    content: EncryptingWriter,
+    digests: String,
 }
 
 impl PerRecipientFiles {
@@ -38,6 +52,7 @@ impl PerRecipientFiles {
         Ok(Self {
             bytes: size_by_digests.values().sum(),
             digests: size_by_digests.keys().map(split).collect(),
+            unstored_files: Vec::new(),
         })
     }
 
@@ -55,7 +70,7 @@ impl PerRecipientFiles {
         self.bytes
     }
 
-    /// Adds a part of a form to the draft. Returns the message if it is refused.
+    /// Takes a part of a form, which is in the draft after [`Self::store`]. Returns the message if it is refused.
     pub(in crate::frontends::portal) async fn receive(
         &mut self,
         user: &User,
@@ -92,15 +107,37 @@ impl PerRecipientFiles {
             return refuse("mailing-files-too-many", MAX_MAILING_BYTES);
         }
         let available_bytes = max_attachment_bytes(quota_left(user.gateway(), domain(&user.address)).await?);
-        if user.store().draft_bytes(&user.address).await? + size > available_bytes {
+        let unstored_bytes: u64 = self.unstored_files.iter().map(|file| file.size).sum();
+        if user.store().draft_bytes(&user.address).await? + unstored_bytes + size > available_bytes {
             return Ok(Some(user.translate("portal-quota")));
         }
-        let digests = Some(format!("{digest} {content_digest}"));
-        if !Box::pin(user.store().add_file(draft, &name, size, content, digests)).await? {
-            return Ok(Some(user.translate("portal-already-sent")));
-        }
+        self.unstored_files.push(ReceivedFile {
+            name,
+            size,
+            content,
+            digests: format!("{digest} {content_digest}"),
+        });
         self.digests.insert(digest, Some(content_digest));
         self.bytes += size;
-        Ok(None)
+        if self.unstored_files.len() < MAX_JOBS && size <= MAX_WAITING_FILE_BYTES {
+            return Ok(None);
+        }
+        self.store(user, draft).await
+    }
+
+    /// Adds the received files to the draft. Returns the message if it is no longer editable.
+    pub(in crate::frontends::portal) async fn store(
+        &mut self,
+        user: &User,
+        draft: &Draft,
+    ) -> Result<Option<String>, Failure> {
+        let mut writes = Vec::new();
+        for ReceivedFile { name, size, content, digests } in std::mem::take(&mut self.unstored_files) {
+            writes.push(Box::pin(async move {
+                user.store().add_file(draft, &name, size, content, Some(digests)).await
+            }));
+        }
+        let are_added = join_all(writes).await.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
+        Ok(are_added.contains(&false).then(|| user.translate("portal-already-sent")))
     }
 }

@@ -13,6 +13,15 @@ use crate::storage::store::Store;
 use crate::testing::slow_service::SlowService;
 use crate::testing::{Provider, address, serve_http, stored_mail};
 
+impl Files {
+    /// The files at a stand-in for S3, which is not probed.
+    pub(crate) fn in_test_bucket(endpoint: &str) -> Self {
+        let credentials = CredentialSource::Static(Credentials::new("key", "secret"));
+        let bucket = Bucket::new(&format!("s3://mails?endpoint={endpoint}"), credentials).unwrap();
+        Self(Backend::Bucket(Box::new(bucket)).into())
+    }
+}
+
 /// Starts a server that accepts writes, and answers every read with this error. Returns its bucket.
 async fn bucket_answering(status: StatusCode, code: &'static str) -> Bucket {
     let routes = Router::new().fallback(move |method: Method, _: Bytes| async move {
@@ -81,9 +90,7 @@ async fn a_listing_ends_only_when_the_server_says_so() {
 #[tokio::test]
 async fn audit_and_erasure_have_eight_requests_in_flight() {
     let ((_provider, gateway), service) = (Provider::with_gateway().await, SlowService::default());
-    let url = format!("s3://mails?endpoint={}", service.serve_not_found().await);
-    let bucket = Bucket::new(&url, CredentialSource::Static(Credentials::new("key", "secret"))).unwrap();
-    let files = Files(Backend::Bucket(Box::new(bucket)).into());
+    let files = Files::in_test_bucket(&service.serve_not_found().await);
     let store = Store::new(gateway.store.database().clone(), files, gateway.vault.clone());
     for step in ["audit", "retention", "erasure"] {
         for number in 0..20 {

@@ -1,6 +1,6 @@
 //! A mailing's rows, and the changes of their states.
 
-use fairpost::{Address, Timestamp};
+use fairpost::Timestamp;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
@@ -75,14 +75,25 @@ impl Store {
         row.map(|row| self.read_row(&row)).transpose()
     }
 
-    /// The recipients of the first `count` rows from this number on that wait to be sent.
-    pub(crate) async fn waiting_recipients(&self, id: &str, from: u32, count: usize) -> Result<Vec<Address>> {
+    /// The row with this number, if it waits to be sent, and those that it takes along: the next waiting ones, up to
+    /// the first that has failed. A row that has failed stays alone.
+    pub(crate) async fn row_group(&self, id: &str, number: u32, max_rows: usize) -> Result<Vec<Row>> {
         let query = format!(
-            "SELECT recipient FROM mailing_rows WHERE mailing = $1 AND number >= $2 AND state = 'waiting' \
-             ORDER BY number LIMIT {count}"
+            "SELECT number, recipient, content, failing_since FROM mailing_rows \
+             WHERE mailing = $1 AND number >= $2 AND state = 'waiting' ORDER BY number LIMIT {max_rows}"
         );
-        let rows = self.database.fetch_all(sqlx::query(&query).bind(id).bind(i64::from(from))).await?;
-        rows.iter().map(|row| address(row, "recipient")).collect()
+        let mut group = Vec::new();
+        for row in self.database.fetch_all(sqlx::query(&query).bind(id).bind(i64::from(number))).await? {
+            let has_failed = row.try_get::<Option<i64>, _>("failing_since")?.is_some();
+            let is_member = if group.is_empty() { read_row_number(&row)? == number } else { !has_failed };
+            if is_member {
+                group.push(self.read_row(&row)?);
+            }
+            if has_failed || !is_member {
+                break;
+            }
+        }
+        Ok(group)
     }
 
     /// Marks those of these rows that are still waiting as unsent.

@@ -71,8 +71,17 @@ fn id(path: &str) -> &str {
 }
 
 async fn run_row(gateway: &Gateway, path: &str, number: u32) -> anyhow::Result<TaskOutcome> {
+    run_rows(gateway, path, number, 1).await
+}
+
+async fn run_rows(
+    gateway: &Gateway,
+    path: &str,
+    number: u32,
+    max_rows: usize,
+) -> anyhow::Result<TaskOutcome> {
     let start = gateway.store.mailing(id(path)).await?.unwrap().started_at.millis();
-    Box::pin(send_row(gateway, id(path), start, number)).await
+    Box::pin(send_row(gateway, id(path), start, number, max_rows)).await
 }
 
 /// Sends these rows as if the relay deferred each invitation, and returns all mails of the mailing in their order.
