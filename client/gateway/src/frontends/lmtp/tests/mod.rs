@@ -558,15 +558,15 @@ async fn no_mail_is_reinjected_as_the_gateways_own() {
 
 #[tokio::test]
 async fn the_copies_that_fit_into_a_quota_are_sent() {
-    let (provider, scanner) = (Provider::new(), SlowService::default());
-    let address = scanner.serve_scanner("tenant").await;
+    let (provider, directory) = (Provider::new(), SlowService::default());
+    let url = directory.serve_not_found().await;
     let settings = format!(
-        "scanner.address = '{address}'\nprovider.quota_bytes = 2_500_000\nsubmission.listen = '127.0.0.1:0'"
+        "cards.directories.'example.net' = '{url}'\nprovider.quota_bytes = 2_500_000\nsubmission.listen = '127.0.0.1:0'"
     );
     let gateway = provider.gateway_with(&settings).await;
     let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
     // All copies pass the early check of the quota before the first is charged.
-    scanner.hold_until(certify_mail::MAX_CONCURRENT_COPIES);
+    directory.hold_until(certify_mail::MAX_CONCURRENT_COPIES);
     let to = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
     let replies = postfix
         .send(ANNA, &to, &format!("{MAIL}{}", "Dear tenant, the rent rises.\r\n".repeat(35_000)))
