@@ -111,9 +111,9 @@ pub async fn export_mails(
     includes_content: bool,
     directory: &Path,
 ) -> anyhow::Result<ExportSummary> {
-    crate::delivery::received::enter_unchecked(gateway).await?;
     let mut export = Export::begin(gateway, includes_content, directory)?;
     for page in exchanges.chunks(PAGE_SIZE as usize) {
+        crate::delivery::received::enter_unchecked_among(gateway, page).await?;
         let (mut sent_mails, mut received_mails) = (Vec::new(), Vec::new());
         for exchange in page {
             let sent_mail = gateway.store.mail_by_exchange(exchange).await?;

@@ -117,24 +117,37 @@ async fn enter(gateway: &Gateway, mail: &ReceivedMail) -> anyhow::Result<()> {
 
 /// Enters the mails that gateways of earlier releases have stored. Each delivery is read once.
 pub(crate) async fn enter_unchecked(gateway: &Gateway) -> anyhow::Result<()> {
-    let store = &gateway.store;
     loop {
-        let deliveries = store.unchecked_deliveries().await?;
+        let deliveries = gateway.store.unchecked_deliveries().await?;
         if deliveries.is_empty() {
             return Ok(());
         }
-        for delivery in &deliveries {
-            match store.mail_by_exchange(&delivery.exchange).await? {
-                None => enter(gateway, &ReceivedMail::of_pickup(delivery, false)).await?,
-                Some(mail) if !gateway.config.is_customer(&mail.recipient) => {}
-                Some(mail) if mail.stage == Stage::Sealed => {
-                    store.add_task_at(Task::Receive { exchange: mail.exchange }, fairpost::now()).await?;
-                }
-                Some(mail) => enter_sent_mail(gateway, &mail).await?,
-            }
-        }
-        store.mark_deliveries_checked(deliveries).await?;
+        enter_deliveries(gateway, deliveries).await?;
     }
+}
+
+/// Like [`enter_unchecked`], for these exchanges only.
+pub(crate) async fn enter_unchecked_among(gateway: &Gateway, exchanges: &[String]) -> anyhow::Result<()> {
+    let mut deliveries = Vec::new();
+    for exchange in exchanges {
+        deliveries.extend(gateway.store.unchecked_deliveries_of(exchange).await?);
+    }
+    enter_deliveries(gateway, deliveries).await
+}
+
+async fn enter_deliveries(gateway: &Gateway, deliveries: Vec<MailForPickup>) -> anyhow::Result<()> {
+    let store = &gateway.store;
+    for delivery in &deliveries {
+        match store.mail_by_exchange(&delivery.exchange).await? {
+            None => enter(gateway, &ReceivedMail::of_pickup(delivery, false)).await?,
+            Some(mail) if !gateway.config.is_customer(&mail.recipient) => {}
+            Some(mail) if mail.stage == Stage::Sealed => {
+                store.add_task_at(Task::Receive { exchange: mail.exchange }, fairpost::now()).await?;
+            }
+            Some(mail) => enter_sent_mail(gateway, &mail).await?,
+        }
+    }
+    store.mark_deliveries_checked(deliveries).await
 }
 
 /// For a week after a restore, stores other providers' mails again whose files have outlived their rows. A customer's

@@ -138,6 +138,11 @@ impl Store {
         self.fetch_deliveries(query.bind(BATCH_SIZE)).await
     }
 
+    pub(crate) async fn unchecked_deliveries_of(&self, exchange: &str) -> Result<Vec<MailForPickup>> {
+        let query = sqlx::query(select!(deliveries, "WHERE exchange = $1 AND has_mail = 0"));
+        self.fetch_deliveries(query.bind(exchange)).await
+    }
+
     pub(crate) async fn mark_deliveries_checked(&self, deliveries: Vec<MailForPickup>) -> anyhow::Result<()> {
         let update = "UPDATE deliveries SET has_mail = 1 WHERE link = $1";
         self.execute_in_transaction(deliveries.into_iter().map(|delivery| (update, delivery.link)).collect())

@@ -152,11 +152,17 @@ async fn an_export_can_have_one_letter() {
     let ((sent, inbound), gateway) = (firms.accepted_mails().await, &firms.api.gateway);
     firms.submit("ben@example.net", json!({})).await;
     let directory = |name: &str| firms.cluster.folder.path().join(name);
+    // As if a gateway without registers had stored the mails.
+    let unregister = format!(
+        "UPDATE deliveries SET has_mail = 0; DELETE FROM received_mails WHERE exchange = '{inbound}'"
+    );
+    gateway.store.execute_sql(&unregister).await;
     for (id, expected) in [(sent.exchange, (1, 0)), (inbound, (0, 1))] {
         let (out, exchanges) = (directory(&id), [id]);
         let summary = Box::pin(export::export_mails(gateway, &exchanges, true, &out)).await.unwrap();
         assert_eq!(((summary.mails, summary.received_mails), summary.missing_files), (expected, vec![]));
     }
+    assert_eq!(gateway.store.unchecked_deliveries().await.unwrap().len(), 1, "no other mail is read");
     for (owner, to, expected) in [
         ("example.org", BEA, Some((1, 0))),
         ("example.com", BEA, Some((0, 2))),
