@@ -14,7 +14,7 @@ use fairpost_proto::ids::{Span, Timestamp};
 /// How much of the log is retained solely for lagging nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRetention {
-    /// The log is purged when it has more bytes than this.
+    /// The log is purged down to half of this when it has more bytes.
     pub bytes: u64,
     /// Entries older than this are purged.
     pub time: Duration,
@@ -118,11 +118,13 @@ impl LogSize {
     /// The last entry that need not be kept at the time `now`, if there is one.
     pub(super) fn last_purgeable(&self, now: Timestamp) -> Option<u64> {
         let max_age_millis = u64::try_from(self.retention.time.as_millis()).unwrap_or(u64::MAX);
+        // Reclaiming the space rewrites all entries that stay, so a purge should remove about as many.
+        let max_bytes = self.retention.bytes / if self.bytes > self.retention.bytes { 2 } else { 1 };
         let mut remaining_bytes = self.bytes;
         let mut last_purgeable = None;
         for segment in &self.segments {
             let is_expired = now.millis().saturating_sub(segment.last_appended_at.millis()) > max_age_millis;
-            if remaining_bytes <= self.retention.bytes && !is_expired {
+            if remaining_bytes <= max_bytes && !is_expired {
                 break;
             }
             remaining_bytes = remaining_bytes.saturating_sub(segment.bytes);
@@ -163,16 +165,30 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_entries_beyond_the_size_limit_are_purgeable() {
+    fn a_log_beyond_its_size_limit_is_purged_to_half() {
         let mut log = with_retention(1600, 1000);
         for index in 0..16 {
             log.add(index, 100, at(1));
         }
         assert_eq!(log.last_purgeable(at(2)), None, "exactly at the size limit");
         log.add(16, 250, at(1));
-        assert_eq!(log.last_purgeable(at(2)), Some(2), "1850 bytes, three entries less make 1550");
-        log.purge(2);
-        assert_eq!((log.bytes(), log.last_purgeable(at(2))), (1550, None));
+        assert_eq!(log.last_purgeable(at(2)), Some(10), "1850 bytes, eleven entries less make 750");
+        log.purge(10);
+        assert_eq!((log.bytes(), log.last_purgeable(at(2))), (750, None));
+    }
+
+    #[test]
+    fn purges_rewrite_no_more_than_is_appended() {
+        let (mut log, mut rewritten_bytes) = (with_retention(16_000, 1000), 0);
+        for index in 0..10_000 {
+            log.add(index, 100, at(1));
+            if let Some(last) = log.last_purgeable(at(1)) {
+                log.purge(last);
+                rewritten_bytes += log.bytes();
+            }
+            assert!(log.bytes() <= 16_000);
+        }
+        assert!(rewritten_bytes <= 10_000 * 100, "{rewritten_bytes}");
     }
 
     #[test]
