@@ -48,7 +48,7 @@ pub(super) async fn wrong_codes_and_scanners_confirm_nothing(providers: &Provide
     for (copy, is_senders) in [(senders_copy, true), (recipients_copy, false)] {
         providers.assert_confirmed(&copy, "refused").await;
         let pdf_text = providers.pdf_text(&copy);
-        for part in ["Lease", "claim-1027", "posting.pdf"] {
+        for part in ["Lease", "claim-1027", "message.opening"] {
             assert_eq!(pdf_text.contains(part), is_senders, "{part}: {pdf_text}");
         }
     }
