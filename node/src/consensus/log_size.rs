@@ -36,7 +36,7 @@ impl LogRetention {
     }
 }
 
-/// The retained log is purged in this many parts, since purging entry by entry would cost more than it saves.
+/// The retained log is tracked in this many parts, since purging entry by entry would cost more than it saves.
 const SEGMENT_COUNT: u64 = 16;
 /// A large log has more segments, so that [`LogSize::bytes_in`] stays accurate.
 const MAX_SEGMENT_BYTES: u64 = 4 << 20;
