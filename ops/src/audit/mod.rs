@@ -2,8 +2,8 @@
 //!
 //! # Specification
 //!
-//! Each log is verified on all cores, as by `fairpostctl evidence verify`, except for the token and statements of a leaf
-//! that a valid log has had with them. Then the logs of one epoch are read in lockstep, and at each entry:
+//! Each log is verified on all cores, as by `fairpostctl evidence verify`, except for a leaf's token and statements if
+//! a valid log has had the same. Then the logs of one epoch are read in lockstep, and at each entry:
 //!
 //! - All logs must have the same leaves, size and root. Where they **diverge**, the report shows which server has which
 //!   version, and which root a quorum signed. A log that starts later than the others must continue from a root that

@@ -167,8 +167,8 @@ impl<'t> Verifier<'t> {
         }
     }
 
-    /// Like `take`, but verifies neither the token nor the parties' signatures. The caller must have seen the same leaf,
-    /// with the same token and with its statements, in a valid log of this epoch.
+    /// Like `take`, but verifies neither the token nor the parties' signatures. The caller must have seen the same
+    /// leaf, with the same token and with its statements, in a valid log of this epoch.
     pub fn take_verified(&mut self, leaf_evidence: &VerdictEvidence<EncodedToken>) {
         self.check_leaf_evidence(leaf_evidence, true);
     }
@@ -340,8 +340,8 @@ impl<'t> Verifier<'t> {
         Ok(member.name.clone())
     }
 
-    /// Checks the parties' signed messages (`Statements`) and the acknowledgements of the entry's next leaf. Returns that
-    /// leaf and its index.
+    /// Checks the parties' signed messages (`Statements`) and the acknowledgements of the entry's next leaf. Returns
+    /// that leaf and its index.
     fn check_leaf_evidence<T>(
         &mut self,
         leaf_evidence: &VerdictEvidence<T>,

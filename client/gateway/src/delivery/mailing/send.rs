@@ -34,7 +34,7 @@ const ROW_RETRY_TIMEOUT: Span = Span::from_seconds(20 * 60);
 /// How often a held invitation checks whether its mailing has been resumed, in case it has missed the wake-up.
 const HOLD_POLL_INTERVAL: Span = Span::from_seconds(300);
 
-/// Certifies the mail to one recipient (row) of a mailing, and queues the next row. It works on `max_rows` rows at most.
+/// Certifies the mail to one recipient (row) of a mailing, and queues the next row. It works on up to `max_rows` rows.
 /// Waits while too many invitations are queued, and does nothing if the mailing was restarted since `started_millis`.
 pub(crate) async fn send_row(
     gateway: &Gateway,
