@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_beyond_its_size_limit_is_purged_to_half() {
+    fn an_oversized_log_is_purged_to_half() {
         let mut log = with_retention(1600, 1000);
         for index in 0..16 {
             log.add(index, 100, at(1));

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn statements_are_skipped_only_if_a_valid_copy_of_that_epoch_has_had_them() {
+    fn only_statements_of_a_valid_copy_are_skipped() {
         let (vectors, trust) = vectors("evidence_log.json");
         let log = bytes(&vectors.iter().find(|vector| vector["name"] == "late").unwrap()["log"]);
         // No valid copy can have this late receipt, so its finding shows whether the statements were verified.

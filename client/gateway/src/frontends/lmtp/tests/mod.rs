@@ -557,7 +557,7 @@ async fn no_mail_is_reinjected_as_the_gateways_own() {
 }
 
 #[tokio::test]
-async fn the_copies_that_fit_into_a_quota_are_sent() {
+async fn copies_within_a_quota_are_sent() {
     let (provider, directory) = (Provider::new(), SlowService::default());
     let url = directory.serve_not_found().await;
     let settings = format!(

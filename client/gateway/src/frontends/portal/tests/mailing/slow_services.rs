@@ -45,7 +45,7 @@ async fn a_mailing_and_a_letter_query_the_directory_for_eight_recipients_at_once
 }
 
 #[tokio::test]
-async fn a_mailing_and_a_letter_wait_for_four_scans_at_once() {
+async fn mailings_and_letters_run_four_scans_at_once() {
     let scanner = SlowService::default();
     let portal =
         PortalGateway::open(&format!("scanner.address = '{}'", scanner.serve_scanner("tenant").await)).await;
@@ -67,7 +67,7 @@ async fn a_mailing_and_a_letter_wait_for_four_scans_at_once() {
 }
 
 #[tokio::test]
-async fn an_upload_stores_eight_per_recipient_files_at_once() {
+async fn an_upload_stores_eight_files_at_once() {
     let ((portal, anna), bucket) = (PortalGateway::with_anna().await, SlowService::default());
     let mut gateway = portal.gateway.as_ref().clone();
     let files = Files::in_test_bucket(&bucket.serve(StatusCode::OK).await);
@@ -85,7 +85,7 @@ async fn an_upload_stores_eight_per_recipient_files_at_once() {
 }
 
 #[tokio::test]
-async fn a_row_that_fails_beside_others_is_retried_alone() {
+async fn a_failed_row_is_retried_alone() {
     let (portal, anna) = PortalGateway::with_anna().await;
     let (gateway, tenants) = (&portal.gateway, recipients("tenant", 6));
     let path = start(&anna, &tenants.iter().map(String::as_str).collect::<Vec<_>>(), &[]).await;
