@@ -2,8 +2,8 @@
 //!
 //! # Guarantees
 //!
-//! The retained log covers [`LogRetention::bytes`], or everything younger than [`LogRetention::time`], whichever is
-//! less, to within one of its [`SEGMENT_COUNT`] segments ([`LogSize::last_purgeable`]; tests here).
+//! The retained log covers half of [`LogRetention::bytes`], or everything younger than [`LogRetention::time`],
+//! whichever is less, to within one of its [`SEGMENT_COUNT`] segments ([`LogSize::last_purgeable`]; tests here).
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;

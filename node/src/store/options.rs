@@ -112,6 +112,9 @@ impl MemoryBudget {
         options.set_block_based_table_factory(&blocks);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_write_buffer_size(8 << 20);
+        // A column with random keys rewrites its whole first level after every four flushes, of about 1 MiB each. With
+        // the default of 256 MiB, that work grows for hours.
+        options.set_max_bytes_for_level_base(16 << 20);
         // Memtables are charged by whole blocks. At the default of 1 MiB, almost empty columns would use up the limit.
         options.set_arena_block_size(64 << 10);
         if filters == BloomFilterPolicy::FilesAndMemtable {
