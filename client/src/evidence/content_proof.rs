@@ -26,7 +26,7 @@ use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::mail_sealing::Salt;
 use ring::digest::{Context, SHA256};
 
-use crate::files::spool::Spool;
+use crate::files::spool::{self, Spool};
 use crate::messages::mail;
 use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 
@@ -107,11 +107,10 @@ pub fn check(terms: &DeliveryTerms, mut opening: impl Read, out: impl Write) -> 
 }
 
 /// Copies `mail` to `out`, and returns its commitment and its length.
-pub(crate) fn copy_and_hash(salt: &[u8], mut mail: impl Read, out: impl Write) -> io::Result<(Digest, u64)> {
+pub(crate) fn copy_and_hash(salt: &[u8], mail: impl Read, out: impl Write) -> io::Result<(Digest, u64)> {
     let mut tee = HashingWriter { hash: Context::new(&SHA256), out };
     tee.hash.update(salt);
-    let length = io::copy(&mut mail, &mut tee)?;
-    tee.flush()?;
+    let length = spool::copy(mail, &mut tee)?;
     Ok((Digest::new(tee.hash.finish().as_ref().try_into().map_err(io::Error::other)?), length))
 }
 

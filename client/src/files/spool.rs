@@ -7,8 +7,23 @@
 //! - It is gone when the spool is dropped or the process dies, because nothing links to it.
 
 use std::fs::{File, Permissions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::PermissionsExt as _;
+
+/// With the 8 KiB of [`io::copy`], system calls would take longer than a large mail's encryption.
+const COPY_BUFFER_BYTES: usize = 64 << 10;
+
+/// Copies all of `input`, flushes `out`, and returns the number of bytes.
+///
+/// # Errors
+///
+/// If `input` can't be read, or `out` can't be written.
+pub fn copy(mut input: impl Read, out: impl Write) -> io::Result<u64> {
+    let mut out = BufWriter::with_capacity(COPY_BUFFER_BYTES, out);
+    let length = io::copy(&mut input, &mut out)?;
+    out.flush()?;
+    Ok(length)
+}
 
 /// An unlinked file of mode 0600 in the directory for temporary files (`TMPDIR`, else `/tmp`).
 #[derive(Debug)]
@@ -34,9 +49,9 @@ impl Spool {
     /// # Errors
     ///
     /// If `input` can't be read, or the spool can't be written.
-    pub fn of(mut input: impl Read) -> io::Result<Self> {
+    pub fn of(input: impl Read) -> io::Result<Self> {
         let mut spool = Self::new()?;
-        io::copy(&mut input, &mut spool)?;
+        copy(input, &mut spool)?;
         spool.rewind()?;
         Ok(spool)
     }

@@ -53,7 +53,8 @@ impl SentMail {
         DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(directory_error)?;
         let file = |extension| directory.join(format!("{exchange}.{extension}"));
         let files = Self { opening: file("opening"), header: file("header") };
-        OutputPath::find_new(&files.opening)?.write(|file| io::copy(&mut opening, file).map(drop))?;
+        OutputPath::find_new(&files.opening)?
+            .write(|file| super::spool::copy(&mut opening, file).map(drop))?;
         OutputPath::find_new(&files.header)?.write(|file| io::copy(&mut header, file).map(drop))?;
         // The mail leaves next, so a power cut must not lose the new names.
         File::open(&directory).and_then(|directory| directory.sync_all()).map_err(directory_error)?;

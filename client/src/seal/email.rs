@@ -11,7 +11,7 @@ use fairpost_proto::trust::Trust;
 use super::cover_text::CoverText;
 use super::{Addressee, Sealed};
 use crate::files::secret_file::{self, OutputPath};
-use crate::files::spool::Spool;
+use crate::files::spool::{self, Spool};
 use crate::messages::draft::{self, Draft, FileKind, Warning};
 use crate::messages::file_import::secret::Secret;
 use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
@@ -110,7 +110,7 @@ impl Email {
         for (content, path) in opening.into_iter().chain([(&mut self.message, &files.message)]) {
             OutputPath::find_new(path)?.write(|file| {
                 content.rewind()?;
-                io::copy(content, file)?;
+                spool::copy(&mut *content, file)?;
                 content.rewind()
             })?;
         }

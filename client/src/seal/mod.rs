@@ -27,7 +27,7 @@ use rand::RngCore as _;
 use rand::rngs::OsRng;
 use zeroize::Zeroizing;
 
-use crate::files::spool::Spool;
+use crate::files::spool::{self, Spool};
 use crate::pki::identity::{self, Identity};
 use crate::pki::public_key_file::{self, Card};
 
@@ -275,7 +275,6 @@ fn seal_for(
     evidence::check_nro(trust.view(), nro.bytes(), now)?;
     mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut out)?;
     body.rewind()?;
-    io::copy(&mut body, &mut out)?;
-    out.flush()?;
+    spool::copy(body, out)?;
     Ok((Sealed { terms, exchange, nro, length: sealed_body.length }, salt_bytes))
 }

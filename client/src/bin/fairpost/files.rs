@@ -361,7 +361,7 @@ pub(crate) fn write_guarded(path: &Path, result: &mut Spool) -> anyhow::Result<(
 
 /// Copies byte for byte, except to a terminal, where a mail could inject escape sequences.
 fn copy(result: &mut impl Read, out: &mut (impl Write + IsTerminal)) -> io::Result<()> {
-    if out.is_terminal() { display(result, out) } else { io::copy(result, out).map(drop) }
+    if out.is_terminal() { display(result, out) } else { fairpost::spool::copy(result, out).map(drop) }
 }
 
 /// The maximum number of bytes of a line that are displayed at once.
