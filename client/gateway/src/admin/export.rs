@@ -177,8 +177,10 @@ impl<'e> Export<'e> {
     async fn add_sent(&mut self, mails: &[Mail]) -> anyhow::Result<()> {
         let (gateway, includes_content) = (self.gateway, self.includes_content);
         for group in mails.chunks(concurrently::MAX_JOBS) {
-            let files =
-                concurrently::map(group, |mail| evidence_files(gateway, mail, includes_content)).await;
+            let files = evidence::map_with_seal(gateway, group, |mail| {
+                evidence_files(gateway, mail, includes_content)
+            })
+            .await;
             for (mail, files) in group.iter().zip(files) {
                 let name = directory_name(mail.created, &mail.id);
                 let written_files = self.write_files(&name, &mail.exchange, files).await?;

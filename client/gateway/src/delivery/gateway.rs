@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::Context as _;
 use fairpost::Address;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::common::i18n::{Catalog, LocalizedTexts};
 use crate::config::{Config, RecordedRetention};
@@ -26,6 +26,9 @@ use crate::services::smtp::Relay;
 use crate::services::webhooks::Webhooks;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::Store;
+
+/// How many copies of a mail one request prepares at once: half of the scans that can run at once.
+pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
 
 /// A gateway's configuration, store and clients of other services, which all of its parts share.
 #[derive(Clone)]
@@ -63,6 +66,8 @@ pub struct Gateway {
     pub(crate) health: Arc<condition::HealthState>,
     /// Held while a mail is charged to a quota.
     pub(crate) quota_lock: Arc<tokio::sync::Mutex<()>>,
+    /// The copies of mails that all requests together may prepare beyond their first.
+    pub(crate) shared_copy_slots: Arc<Semaphore>,
     /// The customers that have been in the configuration files ever since they were loaded.
     served_domains: Arc<Mutex<BTreeSet<String>>>,
     /// The gateway that the last configuration reload has built.
@@ -121,6 +126,7 @@ impl Gateway {
         let (is_stopping, _) = watch::channel(false);
         Ok(Arc::new(Self {
             quota_lock: Arc::default(),
+            shared_copy_slots: Arc::new(Semaphore::new(MAX_CONCURRENT_COPIES - 1)),
             portal_oidc: open_portal_oidc_providers(&config)?,
             scanner: config.scanner.as_ref().map(|settings| Arc::new(Scanner::new(settings))),
             served_domains: customer_domains::served_domains(&config),

@@ -4,6 +4,10 @@ use fairpost::{Address, Protocol, Timestamp};
 
 use super::MailOptions;
 
+/// Larger mails and files are handled one at a time: each needs temporary space, and takes longer to encrypt than a
+/// service to answer. Other providers can't send so much by SMTP.
+pub(crate) const MAX_CONCURRENT_MAIL_BYTES: u64 = 30_000_000;
+
 /// The state of a certified mail. All but the first two are final: each mail reaches exactly one of those, once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Stage {

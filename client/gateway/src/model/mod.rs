@@ -30,8 +30,8 @@ pub(crate) use address_list::read_address_list;
 pub use delivery_report::{DeliveryReport, Obstacle};
 pub(crate) use json::{Event, EventTopic, MailObject};
 pub(crate) use mail::sender_label;
+pub(crate) use mail::{MAX_CONCURRENT_MAIL_BYTES, certificate_file, evidence_file, proof_file};
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
-pub(crate) use mail::{certificate_file, evidence_file, proof_file};
 pub use mail_options::{
     ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OptionDigests, SecondFactor,
     WaivedAuthFactor,

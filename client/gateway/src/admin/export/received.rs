@@ -6,7 +6,7 @@ use fairpost::Proof;
 use super::{Export, Files, PROOF_FILE, create_index, directory_name};
 use crate::common::concurrently;
 use crate::delivery::answer::{RecipientAgent, documents};
-use crate::delivery::evidence::inbound;
+use crate::delivery::evidence::{self, inbound};
 use crate::model::{ReceivedMail, ReceivedObject, spreadsheet_cell};
 use crate::storage::files::SpooledBuffer;
 
@@ -18,7 +18,7 @@ impl Export<'_> {
     pub(super) async fn add_received(&mut self, mails: &[ReceivedMail]) -> anyhow::Result<()> {
         let (agent, includes_content) = (&RecipientAgent::new(self.gateway), self.includes_content);
         for group in mails.chunks(concurrently::MAX_JOBS) {
-            let prepared = concurrently::map(group, |mail| async move {
+            let prepared = evidence::map_with_seal(self.gateway, group, |mail| async move {
                 let mut files = Box::pin(files(agent, mail, includes_content)).await;
                 // Large letters are read one at a time, since each takes a temporary file of its size.
                 let is_postponed = includes_content

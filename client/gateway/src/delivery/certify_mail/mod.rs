@@ -53,10 +53,8 @@ pub(crate) use daily_limit::DailyLimit;
 use deadline::Deadline;
 use header_tap::HeaderTap;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, max_attachment_bytes};
-#[cfg(test)]
-pub(crate) use prepared::MAX_CONCURRENT_COPIES;
 use prepared::{AdmittedMail, Pending};
-pub(crate) use prepared::{PreparedMails, max_concurrent_copies};
+pub(crate) use prepared::{CopySlots, PreparedMails};
 pub(crate) use preview::{Preview, preview};
 pub(crate) use quota::{check_quota, check_quota_for_all, quota_left};
 pub use rejection::{SmtpStatus, SubmissionRejection};

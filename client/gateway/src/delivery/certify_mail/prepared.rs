@@ -2,25 +2,39 @@
 //! still get their rows in order.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use fairpost::Protocol;
 use futures::future::join_all;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::validation::ValidatedMail;
 use super::{DailyLimit, SealingPlan, SubmissionRejection, SubmittedMail, admit, repetition, seal};
 use crate::delivery::gateway::Gateway;
-use crate::model::{Mail, MailForPickup, OptionDigests, Repetition, Task, random_id};
+use crate::model::{
+    MAX_CONCURRENT_MAIL_BYTES, Mail, MailForPickup, OptionDigests, Repetition, Task, random_id,
+};
 use crate::storage::files::SpooledBuffer;
 
-/// Half of the scans that can run at once, so that other requests find the scanner free.
-pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
-/// A larger mail takes longer to seal than a service to answer, and each copy needs temporary files.
-const MAX_CONCURRENT_COPY_BYTES: u64 = 30_000_000;
+/// The copies of a mail that a request may prepare at once. One is always its own. All requests share the others, so
+/// several batches need little more of the scanner and of `TMPDIR` than if each sent one mail at a time.
+pub(crate) struct CopySlots(Vec<OwnedSemaphorePermit>);
 
-/// How many mails of this size one request prepares at once.
-pub(crate) const fn max_concurrent_copies(bytes: u64) -> usize {
-    if bytes <= MAX_CONCURRENT_COPY_BYTES { MAX_CONCURRENT_COPIES } else { 1 }
+impl CopySlots {
+    /// Takes the slots that are free now, for at most `copies` mails of this size.
+    pub(crate) fn take(gateway: &Gateway, copies: usize, bytes: u64) -> Self {
+        let wanted = if bytes <= MAX_CONCURRENT_MAIL_BYTES { copies } else { 1 };
+        Self(
+            (1..wanted)
+                .map_while(|_| Arc::clone(&gateway.shared_copy_slots).try_acquire_owned().ok())
+                .collect(),
+        )
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        1 + self.0.len()
+    }
 }
 
 /// Mails whose files are stored, but that are not sent yet.

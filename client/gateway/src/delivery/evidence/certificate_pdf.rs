@@ -15,6 +15,7 @@ use tokio::task::spawn_blocking;
 
 use super::answer_record::AnswerRecord;
 use super::{ProofOrigin, statements};
+use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, PROGRAM_LOGIN, Stage, TimelineEventKind};
 use crate::storage::files::SpooledBuffer;
@@ -43,6 +44,18 @@ pub(crate) async fn with_seal_timeout<T>(
         .await
         .inspect_err(|_| seal.breaker.open())
         .context(SealUnavailable)?
+}
+
+/// Like [`concurrently::map`], for jobs that seal PDFs.
+pub(crate) async fn map_with_seal<'i, T, U, F: Future<Output = U>>(
+    gateway: &Gateway,
+    items: &'i [T],
+    job: impl Fn(&'i T) -> F,
+) -> Vec<U> {
+    match &gateway.seal {
+        Some(seal) => seal.breaker.map(items, job).await,
+        None => concurrently::map(items, job).await,
+    }
 }
 
 /// The exchange that a certificate is about.

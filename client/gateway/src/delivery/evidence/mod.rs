@@ -38,7 +38,7 @@ use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
 pub(crate) use answer_record::is_answer_unrecorded;
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
-pub(crate) use certificate_pdf::{SealUnavailable, authentication_method, with_seal_timeout};
+pub(crate) use certificate_pdf::{SealUnavailable, authentication_method, map_with_seal, with_seal_timeout};
 pub(crate) use cluster_query::{MailOutcomeQuery, parsed_proof, proof};
 pub(crate) use old_openings::remove_old_openings;
 pub(crate) use origin::ProofOrigin;

@@ -15,8 +15,8 @@ use tokio::task::spawn_blocking;
 
 use crate::common::concurrently;
 use crate::delivery::certify_mail::{
-    Letter, LetterFile, Mailbox, PreparedMails, RequestedOptions, SubmissionRejection, SubmittedMail,
-    max_concurrent_copies, needs_directory_query, prefetch_cards,
+    CopySlots, Letter, LetterFile, Mailbox, PreparedMails, RequestedOptions, SubmissionRejection,
+    SubmittedMail, needs_directory_query, prefetch_cards,
 };
 use crate::delivery::gateway::Gateway;
 use crate::model::mailing::{
@@ -26,8 +26,8 @@ use crate::model::reference::SENT_BY;
 use crate::model::{Mail, MailingPlace, SecondFactor, Task, TaskOutcome, is_same};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::doubts::SendUncertainty;
-use crate::storage::store::millis;
 use crate::storage::store::portal_drafts::draft_file_name;
+use crate::storage::store::{self, millis};
 
 /// A row that has failed for so long is left unsent, so that its sender hears of it within the hour.
 const ROW_RETRY_TIMEOUT: Span = Span::from_seconds(20 * 60);
@@ -119,7 +119,8 @@ async fn certify_rows(gateway: &Gateway, mailing: &Mailing, mut rows: Vec<Row>) 
     let bytes = |files: &[StoredFile]| files.iter().map(|file| file.size).sum::<u64>();
     let own_bytes = rows.iter().map(|row| bytes(&row.content.files)).max().unwrap_or(0);
     let common_bytes = letter.iter().flatten().map(|letter| bytes(&letter.files)).sum::<u64>();
-    rows.truncate(max_concurrent_copies(own_bytes + common_bytes));
+    let slots = CopySlots::take(gateway, rows.len(), own_bytes + common_bytes);
+    rows.truncate(slots.count());
     let composed_rows = concurrently::map(&rows, |row| compose_row(gateway, mailing, &letter, row)).await;
     let (mut submissions, mut outcomes) = (Vec::new(), Vec::new());
     for composed in composed_rows {
@@ -190,7 +191,7 @@ fn unsent_reason(rejection: &SubmissionRejection) -> UnsentReason {
 async fn compose_row(
     gateway: &Gateway,
     mailing: &Mailing,
-    letter: &sqlx::Result<Option<CommonLetter>>,
+    letter: &store::Result<Option<CommonLetter>>,
     row: &Row,
 ) -> Result<Result<SubmittedMail, UnsentReason>, SubmissionRejection> {
     let store = &gateway.store;

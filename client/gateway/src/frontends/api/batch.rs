@@ -105,17 +105,17 @@ async fn send_missing(
     }
     let (mut is_replay, mut unsent_indexes) = (true, missing_indexes.as_slice());
     // The first mail goes alone: if the scanner refuses the content, that stops the batch after one scan.
-    let mut group_size = 1;
+    let mut mail_bytes = u64::MAX;
     while !unsent_indexes.is_empty() {
+        let slots = certify_mail::CopySlots::take(&api.gateway, unsent_indexes.len(), mail_bytes);
         let group;
-        (group, unsent_indexes) = unsent_indexes.split_at(group_size.min(unsent_indexes.len()));
+        (group, unsent_indexes) = unsent_indexes.split_at(slots.count());
         let mut submissions = Vec::new();
         for &index in group {
             let mut submission = compose_submission(api, key, &mut request, index, seed_and_time).await?;
             submission.key = idempotency_key(key, headers);
             submission.requested.api_key = Some(key.id.clone());
-            group_size =
-                certify_mail::max_concurrent_copies(submission.mail.size().map_err(Problem::internal)?);
+            mail_bytes = submission.mail.size().map_err(Problem::internal)?;
             submissions.push(submission);
         }
         let mut prepared = Box::pin(PreparedMails::new(&api.gateway, submissions)).await;

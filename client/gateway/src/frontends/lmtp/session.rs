@@ -25,7 +25,7 @@ use super::raw_path::RawPath;
 use super::reply::Reply;
 use super::{Settings, bounce, connector, inbound, submission};
 use crate::common::metrics;
-use crate::delivery::certify_mail::{SubmissionRejection, max_concurrent_copies};
+use crate::delivery::certify_mail::{CopySlots, SubmissionRejection};
 use crate::delivery::gateway::Gateway;
 use crate::services::smtp::OriginalClient;
 use crate::storage::files::SpooledBuffer;
@@ -348,14 +348,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 return Ok(());
             }
         };
-        let group_size = match self.listener_kind {
-            ListenerKind::Inbound => 1,
-            _ => mail.size().map_or(1, max_concurrent_copies),
-        };
+        let copies = if matches!(self.listener_kind, ListenerKind::Inbound) { 1 } else { envelope.to.len() };
+        let slots = CopySlots::take(&self.gateway, copies, mail.size().unwrap_or(u64::MAX));
         let (gateway, envelope) = (&Arc::clone(&self.gateway), &envelope);
         let (listener_kind, is_logged_in) = (self.listener_kind, self.is_logged_in);
         let mut remaining_count = envelope.to.len();
-        for group in envelope.to.chunks(group_size) {
+        for group in envelope.to.chunks(slots.count()) {
             let mut deliveries = Vec::new();
             for to in group {
                 remaining_count -= 1;

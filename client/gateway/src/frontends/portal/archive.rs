@@ -75,7 +75,9 @@ impl<'a> Archive<'a> {
         let user = self.user;
         let replacements = Replacements::read(user, mails).await?;
         for group in mails.chunks(concurrently::MAX_JOBS) {
-            for mail_files in concurrently::map(group, |mail| MailFiles::collect(user, mail)).await {
+            for mail_files in
+                evidence::map_with_seal(user.gateway(), group, |mail| MailFiles::collect(user, mail)).await
+            {
                 let MailFiles { mail, files, mut remarks, certificate_name, missing_count, .. } = mail_files;
                 let time = user.local_time(mail.decided.unwrap_or(mail.created)).datetime();
                 for (name, file) in files {

@@ -24,7 +24,7 @@ use super::replacement::Replacements;
 use super::visit::{Failure, PageResult, User, redirect};
 use super::{deadline, layout, list, replacement};
 use crate::common::concurrently;
-use crate::delivery::certify_mail::{PreparedMails, Preview, SubmittedMail, max_concurrent_copies};
+use crate::delivery::certify_mail::{CopySlots, PreparedMails, Preview, SubmittedMail};
 use crate::storage::store::portal_drafts::Draft;
 
 const LEASE_DURATION: Span = Span::from_seconds(60);
@@ -105,10 +105,11 @@ async fn certify_all(
         draft.progress.date = user.now.millis();
     }
     user.store().save_draft_progress(draft).await?;
-    let max_group_size = max_concurrent_copies(letter.files.iter().map(|file| file.size).sum());
     // The first mail goes alone: if the scanner refuses the content, that stops the letter after one scan.
     let (first, others) = letter.recipients.split_at(letter.recipients.len().min(1));
-    for group in first.chunks(1).chain(others.chunks(max_group_size)) {
+    let slots =
+        CopySlots::take(user.gateway(), others.len(), letter.files.iter().map(|file| file.size).sum());
+    for group in first.chunks(1).chain(others.chunks(slots.count())) {
         let composing =
             concurrently::try_map(group, |(recipient, _)| compose(user, draft, &letter, recipient));
         let Some(submissions) = Box::pin(composing).await?.into_iter().collect::<Option<Vec<_>>>() else {

@@ -3,7 +3,7 @@
 use fairpost::Timestamp;
 
 use super::{Result, Store, millis, read_count};
-use crate::model::{opening_file, sealed_file};
+use crate::model::{MAX_CONCURRENT_MAIL_BYTES, opening_file, sealed_file};
 
 pub(super) const DELETE_SIZE_SQL: &str = "DELETE FROM mail_sizes WHERE exchange = $1";
 /// No submission takes this long to store its files.
@@ -23,10 +23,11 @@ impl Store {
         read_count(&self.database.fetch_all(sqlx::query(query).bind(domain)).await?)
     }
 
-    /// Whether a customer has submitted this mail with more bytes than other providers can send by SMTP.
+    /// Whether a customer has submitted this mail with more than [`MAX_CONCURRENT_MAIL_BYTES`].
     pub(crate) async fn is_large_mail(&self, exchange: &str) -> sqlx::Result<bool> {
-        let query = sqlx::query("SELECT 1 FROM mail_sizes WHERE exchange = $1 AND bytes > 30000000");
-        Ok(self.database.fetch_optional(query.bind(exchange)).await?.is_some())
+        let query = sqlx::query("SELECT 1 FROM mail_sizes WHERE exchange = $1 AND bytes > $2");
+        let query = query.bind(exchange).bind(MAX_CONCURRENT_MAIL_BYTES.cast_signed());
+        Ok(self.database.fetch_optional(query).await?.is_some())
     }
 
     /// Removes what was stored for an exchange that did not become a mail.

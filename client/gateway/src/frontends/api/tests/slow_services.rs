@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use super::ApiGateway;
 use super::features::mail;
 use crate::common::concurrently::MAX_JOBS;
-use crate::delivery::certify_mail::{MAX_CONCURRENT_COPIES, max_concurrent_copies};
+use crate::delivery::certify_mail::CopySlots;
+use crate::delivery::gateway::MAX_CONCURRENT_COPIES;
 use crate::testing::slow_service::SlowService;
 
 fn recipients(count: usize) -> Vec<String> {
@@ -56,7 +57,11 @@ async fn another_customer_sends_while_a_batch_waits_for_the_scanner() {
     assert_eq!((sent.status, scanner.peak_and_total()), (201, (MAX_CONCURRENT_COPIES, 20)));
 }
 
-#[test]
-fn large_mails_are_submitted_fewer_at_once() {
-    assert_eq!([0, 30_000_000, 30_000_001].map(max_concurrent_copies), [4, 4, 1]);
+#[tokio::test]
+async fn requests_share_the_slots_for_further_copies() {
+    let api = ApiGateway::open("").await;
+    let take = |copies, bytes| CopySlots::take(&api.gateway, copies, bytes);
+    assert_eq!([0, 30_000_000, 30_000_001].map(|bytes| take(100, bytes).count()), [4, 4, 1]);
+    let slots = [take(2, 0), take(100, 0), take(100, 0)];
+    assert_eq!(slots.each_ref().map(CopySlots::count), [2, 3, 1]);
 }

@@ -566,7 +566,7 @@ async fn copies_within_a_quota_are_sent() {
     let gateway = provider.gateway_with(&settings).await;
     let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
     // All copies pass the early check of the quota before the first is charged.
-    directory.hold_until(certify_mail::MAX_CONCURRENT_COPIES);
+    directory.hold_until(crate::delivery::gateway::MAX_CONCURRENT_COPIES);
     let to = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
     let replies = postfix
         .send(ANNA, &to, &format!("{MAIL}{}", "Dear tenant, the rent rises.\r\n".repeat(35_000)))
@@ -582,9 +582,12 @@ async fn recipients_wait_for_their_directory_together_and_get_replies_in_order()
     let gateway = provider.gateway_with(&settings).await;
     let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
     let to: Vec<_> = (0..10).map(|number| format!("tenant{number}@example.net")).collect();
-    directory.hold_until(certify_mail::MAX_CONCURRENT_COPIES);
+    directory.hold_until(crate::delivery::gateway::MAX_CONCURRENT_COPIES);
     let replies = postfix.send(ANNA, &to.iter().map(String::as_str).collect::<Vec<_>>(), MAIL).await;
-    assert_eq!((replies.len(), directory.peak_and_total()), (10, (certify_mail::MAX_CONCURRENT_COPIES, 10)));
+    assert_eq!(
+        (replies.len(), directory.peak_and_total()),
+        (10, (crate::delivery::gateway::MAX_CONCURRENT_COPIES, 10))
+    );
     for (reply, to) in replies.iter().zip(to) {
         let id = reply.strip_prefix("250 2.0.0 certified as ").unwrap();
         assert_eq!(gateway.store.expect_mail(id).await.recipient.as_str(), to);

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use crate::common::concurrently::MAX_JOBS;
 use crate::delivery::certify_mail::{max_attachment_bytes, quota_left};
 use crate::frontends::portal::visit::{Failure, User};
-use crate::model::{domain, sanitized_line};
+use crate::model::{MAX_CONCURRENT_MAIL_BYTES, domain, sanitized_line};
 use crate::storage::files::EncryptingWriter;
 use crate::storage::store::portal_drafts::Draft;
 
@@ -23,8 +23,6 @@ pub(super) const MAX_MAILING_BYTES: u64 = 2_000_000_000;
 const MAX_FILES: usize = 2000;
 /// No file system has longer names, so none is cut.
 const MAX_NAME_CHARS: usize = 255;
-/// A larger file waits for no others, since it takes temporary space meanwhile.
-const MAX_WAITING_FILE_BYTES: u64 = 30_000_000;
 
 #[derive(Default)]
 pub(in crate::frontends::portal) struct PerRecipientFiles {
@@ -119,7 +117,7 @@ impl PerRecipientFiles {
         });
         self.digests.insert(digest, Some(content_digest));
         self.bytes += size;
-        if self.unstored_files.len() < MAX_JOBS && size <= MAX_WAITING_FILE_BYTES {
+        if self.unstored_files.len() < MAX_JOBS && size <= MAX_CONCURRENT_MAIL_BYTES {
             return Ok(None);
         }
         self.store(user, draft).await

@@ -85,6 +85,10 @@ impl Read for LargeObject {
         };
         let bytes_read = available.unwrap_or_default().read(buffer)?;
         self.position += bytes_read as u64;
+        // A ZIP download keeps several objects that it has read to the end.
+        if self.position >= self.size {
+            self.block = Bytes::new();
+        }
         Ok(bytes_read)
     }
 }

@@ -9,7 +9,7 @@ use super::super::fixture::{ANNA, PortalGateway, address};
 use super::{run_rows, send, start, submit};
 use crate::admin::export::export;
 use crate::common::concurrently::MAX_JOBS;
-use crate::delivery::certify_mail::MAX_CONCURRENT_COPIES;
+use crate::delivery::gateway::MAX_CONCURRENT_COPIES;
 use crate::model::AddressOrDomain;
 use crate::services::pdf_seal::PdfSealer;
 use crate::storage::files::Files;
