@@ -58,10 +58,10 @@ test("lists the true attachment of edited pages", async () => {
   );
 });
 
-test("agrees on the attachments of sample mails", () => {
-  for (const { name, fields } of vectors("attachments", "client/tests")) {
-    const found = letterOf(read(`client/mime/samples/${name}`));
-    assert.deepEqual({ name, attachments: listedFiles(found) }, fields);
+test("lists the attachments of the shared vectors", () => {
+  for (const { name, fields } of vectors("attachments", "client/mime")) {
+    const mail = typeof fields.mail === "string" ? Buffer.from(fields.mail) : read(`client/mime/samples/${name}`);
+    assert.deepEqual(listedFiles(letterOf(mail)), fields.attachments, name);
   }
 });
 

@@ -63,7 +63,7 @@ test("shows or names the viewer's sample mails", () => {
     "unnamed-pdf": /^$/,
     uuencode: /^\(encodedBlock\) Invoice below\.\s+begin 644 invoice\.pdf/,
     "wide-table": /Balance\s*2026-12-01.*12,500\.00$/s,
-    "x-uuencode": /^Invoice\.¶<encoding>$/,
+    "x-uuencode": /^Invoice\.$/,
   };
   for (const name of readdirSync(`${ROOT}client/mime/samples`)) {
     const mail = file(`client/mime/samples/${name}`);
@@ -153,6 +153,13 @@ test("drops the padding of quoted-printable lines", () => {
   const mail = part(type, "9\t \r\n0=20\r\n0 =\r\nEUR");
   assert.deepEqual(outlines(mail), ["(file) 9\n00 EUR"]);
   assert.equal(Buffer.from(read(mail).attachments[0]?.content ?? []).toString(), "9\r\n0 \r\n0 EUR");
+});
+
+test("names an unknown encoding, and uuencode that claims too much", () => {
+  const encoded = (name: string, body: string): string => `Content-Transfer-Encoding: ${name}\r\n\r\n${body}`;
+  assert.deepEqual(outlines(encoded("uuencode", "begin 644 a\r\n#86)C\r\n`\r\nend")), ["abc"]);
+  assert.deepEqual(outlines(encoded("uuencode", "_\n".repeat(100))), ["<encoding>"]);
+  assert.deepEqual(outlines(encoded("rot13", "nop")), ["<encoding>"]);
 });
 
 test("names a picture whatever its declared type", () => {

@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `mime_walk` | decides for each part whether it is shown, listed or unwrapped |
-//! | `tnef`, `rtf`, `smime`, `plain_text`, `data_urls`, [`calendar`] | read one format each |
+//! | `tnef`, `rtf`, `smime`, `plain_text`, `data_urls`, `calendar` | read one format each |
 //! | [`render`], `html`, `images_and_links` | turn the text into filtered markup |
 //! | `spooled_content`, [`attachment_names`] | content on disk; file names and media types |
 //!
@@ -19,7 +19,7 @@
 //!   (`client/verify-page/test/letters`).
 
 pub mod attachment_names;
-pub mod calendar;
+mod calendar;
 mod data_urls;
 #[cfg(test)]
 mod fuzzing;
@@ -143,7 +143,7 @@ pub enum AttachmentRole {
     Attached,
     /// It belongs to the text, which may or may not draw it.
     Inline,
-    /// Another form of something that is shown: an alternative text, or a container that was opened.
+    /// Another form of something that is shown: an alternative or related text, or a container that was opened.
     Source,
 }
 

@@ -23,7 +23,7 @@ pub fn decode(bytes: &[u8], label: Option<&str>) -> String {
 }
 
 /// Decodes text that declares no charset itself. `hint` is tried after UTF-8 and before detection.
-pub fn decode_undeclared(bytes: &[u8], hint: Option<&str>) -> String {
+pub(crate) fn decode_undeclared(bytes: &[u8], hint: Option<&str>) -> String {
     let text_in_hinted_charset = hint
         .filter(|hint| !is_ascii_label(hint) && str::from_utf8(bytes).is_err())
         .and_then(encoding_for_label)
@@ -41,21 +41,11 @@ pub fn decode_html(bytes: &[u8], label: Option<&str>) -> String {
 }
 
 /// The label of a Windows code page.
-pub fn code_page(number: u32) -> String {
-    match number {
-        850 | 866 => format!("ibm{number}"),
-        932 => "shift_jis".into(),
-        936 | 54936 => "gb18030".into(),
-        949 | 51949 => "euc-kr".into(),
-        950 => "big5".into(),
-        1200 => "utf-16le".into(),
-        10000 => "macintosh".into(),
-        20866 => "koi8-r".into(),
-        21866 => "koi8-u".into(),
-        28591..=28606 => format!("iso-8859-{}", number - 28590),
-        50220..=50222 => "iso-2022-jp".into(),
-        51932 => "euc-jp".into(),
-        65001 => "utf-8".into(),
+pub(crate) fn code_page(number: u32) -> String {
+    match (number, u16::try_from(number).ok().and_then(codepage::to_encoding_no_replacement)) {
+        (_, Some(encoding)) => encoding.name().into(),
+        (850, _) => "ibm850".into(),
+        (51932, _) => "euc-jp".into(),
         _ => format!("windows-{number}"),
     }
 }
@@ -151,6 +141,8 @@ mod tests {
     fn labels_that_only_mail_uses_are_known() {
         assert_eq!(decode(b"Gr+APw-n", Some("UTF-7")), "Grün");
         assert_eq!(decode(b"\x8c\x5f", Some("cp932")), "契");
+        assert_eq!(decode(b"\xb7\xc0", Some("cp51932")), "契");
+        assert_eq!(decode(b"\x81", Some(&code_page(850))), "ü");
         assert_eq!(decode(b"\xa4", Some("ISO_8859_15")), "€");
     }
 

@@ -1,9 +1,11 @@
 //! The header fields that are needed to display an entity (RFC 5322 §2.2).
 
+use mail_parser::MessageParser;
+
 use super::encoded_words::{self, EncodedWord};
 use super::{Encoding, Parameters};
 
-const STORED_FIELDS: [&str; 10] = [
+const STORED_FIELDS: [&str; 11] = [
     "cc",
     "content-disposition",
     "content-id",
@@ -12,6 +14,7 @@ const STORED_FIELDS: [&str; 10] = [
     "content-type",
     "date",
     "from",
+    "message-id",
     "subject",
     "to",
 ];
@@ -24,6 +27,7 @@ pub struct Header {
     fields: Vec<(&'static str, Vec<u8>)>,
     /// Whether a continuation line belongs to the last of `fields`. None before the first line.
     is_in_stored_field: Option<bool>,
+    pub(super) has_second_subject: bool,
 }
 
 impl Header {
@@ -53,6 +57,7 @@ impl Header {
             STORED_FIELDS.into_iter().find(|field_name| field_name.as_bytes().eq_ignore_ascii_case(name));
         let new_field =
             field_name.filter(|name| self.fields.iter().all(|(stored_name, _)| stored_name != name));
+        self.has_second_subject |= field_name == Some("subject") && new_field.is_none();
         self.fields.extend(new_field.map(|name| (name, Vec::new())));
         self.is_in_stored_field = Some(new_field.is_some());
         self.append_to_field(value);
@@ -65,6 +70,10 @@ impl Header {
             let remaining_bytes = MAX_FIELD_BYTES.saturating_sub(value.len());
             value.extend(bytes.iter().filter(|byte| !b"\r\n".contains(byte)).take(remaining_bytes));
         }
+    }
+
+    pub(super) fn has_fields(&self) -> bool {
+        self.is_in_stored_field.is_some()
     }
 
     /// How many bytes are kept.
@@ -113,9 +122,16 @@ impl Header {
     }
 
     /// The Date, in seconds since the Unix epoch.
-    pub fn date(&self) -> Option<u64> {
+    pub(crate) fn date(&self) -> Option<u64> {
         let date = mail_parser::DateTime::parse_rfc822(&format!("{}\n", self.text("date", None)))?;
         u64::try_from(date.to_timestamp()).ok()
+    }
+
+    /// The Message-ID, with angle brackets.
+    pub(super) fn message_id(&self) -> Option<String> {
+        let field = [b"Message-ID: ".as_slice(), self.raw_value("message-id"), b"\n\n".as_slice()].concat();
+        let parsed = MessageParser::new().parse_headers(&field)?;
+        parsed.message_id().map(|id| format!("<{id}>"))
     }
 
     pub fn content_type(&self) -> Parameters {

@@ -4,17 +4,17 @@
 
 pub mod charset;
 mod encoded_words;
-mod file_list;
 pub mod flowed;
 mod header;
 mod parameters;
 mod structure;
+mod summary;
 mod transfer;
 
-pub use file_list::{FileList, ListedFile};
 pub use header::Header;
 pub use parameters::Parameters;
 pub use structure::Entity;
+pub use summary::{FileList, ListedFile, Summary};
 pub use transfer::{DecodingIndex, Encoding, TransferDecoder};
 
 /// The decoded Subject of a raw header block, or an empty string. Anything after the first empty line is ignored.

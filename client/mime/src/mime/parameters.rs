@@ -15,7 +15,8 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    pub(super) fn parse(raw: &[u8]) -> Self {
+    /// `raw` is an unfolded field's value, without white space before it.
+    pub fn parse(raw: &[u8]) -> Self {
         let end = raw.iter().position(|byte| b"; \t(".contains(byte)).unwrap_or(raw.len());
         let (value, mut rest) = raw.split_at(end);
         let mut parameters = Vec::new();
@@ -50,8 +51,17 @@ impl Parameters {
         self.token("charset")
     }
 
+    /// The value, if it has the form of a media type.
+    pub fn media_type(&self) -> Option<&str> {
+        self.value.contains('/').then_some(self.value.as_str())
+    }
+
+    pub fn boundary(&self) -> Option<Vec<u8>> {
+        self.raw_value_and_charset("boundary").map(|(boundary, _)| boundary.trim_ascii_end().to_vec())
+    }
+
     /// A parameter with its continuation sections (RFC 2231) joined, and the charset that the first section names.
-    pub(super) fn raw_value_and_charset(&self, name: &str) -> Option<(Vec<u8>, Option<String>)> {
+    fn raw_value_and_charset(&self, name: &str) -> Option<(Vec<u8>, Option<String>)> {
         let mut sections = BTreeMap::new();
         for (key, value) in &self.parameters {
             let Some(suffix) = key.strip_prefix(name).and_then(|key| key.strip_prefix('*')) else { continue };

@@ -12,17 +12,20 @@ const MAX_HEADER_BYTES: usize = 2 << 20;
 const MAX_DEPTH: usize = 40;
 /// Longer lines are read in chunks.
 const MAX_LINE_BYTES: u64 = 64 << 10;
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// A message or one of its parts.
 pub struct Entity {
     pub header: Header,
+    /// In lower case. If the header has no valid one, it is the default for the enclosing multipart.
+    pub media_type: String,
     /// Where its body lies in the input, still transfer-encoded.
     pub body: Range<u64>,
     /// The parts of a multipart. An enclosed message is not split.
     pub parts: Vec<Entity>,
     /// What lies before the first part and after the last.
-    pub preamble: Range<u64>,
-    pub epilogue: Range<u64>,
+    pub(crate) preamble: Range<u64>,
+    pub(crate) epilogue: Range<u64>,
 }
 
 impl Entity {
@@ -38,17 +41,37 @@ impl Entity {
             header_bytes: 0,
         };
         scanner.read_next_line()?;
-        // The separator line of an mbox file.
-        if scanner.line.starts_with(b"From ") && scanner.line.contains(&b'@') {
+        if scanner.line.starts_with(BYTE_ORDER_MARK) {
+            scanner.line.drain(..BYTE_ORDER_MARK.len());
+            scanner.offset = BYTE_ORDER_MARK.len() as u64;
+        }
+        if begins_mbox(&scanner.line) {
             scanner.read_next_line()?;
         }
-        scanner.read_entity()
+        scanner.read_entity("text/plain")
+    }
+
+    /// Whether it is a file, and not a multipart or merely a text of the letter. A multipart without parts is a text.
+    pub fn is_attachment(&self) -> bool {
+        let is_text = matches!(self.media_type.as_str(), "text/plain" | "text/html")
+            || self.media_type.starts_with("multipart/");
+        self.parts.is_empty()
+            && (!is_text
+                || self.header.disposition().value == "attachment"
+                || self.header.file_name(None).is_some())
     }
 
     /// The first charset that it or one of its parts declares.
     pub fn charset(&self) -> Option<String> {
         self.header.content_type().charset().or_else(|| self.parts.iter().find_map(Self::charset))
     }
+}
+
+/// Whether a file's first line is the separator of an mbox: "From ", and an address or a final time and year.
+fn begins_mbox(line: &[u8]) -> bool {
+    let ends_in_date =
+        matches!(line.trim_ascii_end(), [.., b':', _, _, b':', _, _, b' ', b'1' | b'2', _, _, _]);
+    line.starts_with(b"From ") && (line.contains(&b'@') || ends_in_date)
 }
 
 struct Scanner<R> {
@@ -73,7 +96,7 @@ enum Delimiter {
 
 impl<R: BufRead> Scanner<R> {
     /// Reads the entity that starts at the current line, up to the next delimiter of an enclosing multipart.
-    fn read_entity(&mut self) -> io::Result<Option<Entity>> {
+    fn read_entity(&mut self, default_type: &str) -> io::Result<Option<Entity>> {
         let header = self.read_header()?;
         self.part_count += 1;
         self.header_bytes += header.stored_bytes();
@@ -81,17 +104,17 @@ impl<R: BufRead> Scanner<R> {
             return Ok(None);
         }
         let (start, depth, content_type) = (self.offset, self.boundaries.len(), header.content_type());
-        let should_split_parts = content_type.value.starts_with("multipart/") && depth < MAX_DEPTH;
+        let media_type = content_type.media_type().unwrap_or(default_type).to_owned();
+        let should_split_parts = media_type.starts_with("multipart/") && depth < MAX_DEPTH;
         let (mut parts, mut preamble) = (Vec::new(), start..start);
-        if let Some((boundary, _)) =
-            content_type.raw_value_and_charset("boundary").filter(|_| should_split_parts)
-        {
-            self.boundaries.push(boundary.trim_ascii_end().to_vec());
+        if let Some(boundary) = content_type.boundary().filter(|_| should_split_parts) {
+            let part_type = if media_type == "multipart/digest" { "message/rfc822" } else { "text/plain" };
+            self.boundaries.push(boundary);
             self.skip_content()?;
             preamble = self.content_since(start);
             while self.delimiter() == Some(Delimiter::NextPart(depth)) {
                 self.read_next_line()?;
-                let Some(part) = self.read_entity()? else { return Ok(None) };
+                let Some(part) = self.read_entity(part_type)? else { return Ok(None) };
                 parts.push(part);
             }
             if self.delimiter() == Some(Delimiter::Close(depth)) {
@@ -102,7 +125,7 @@ impl<R: BufRead> Scanner<R> {
         let epilogue_start = self.offset;
         self.skip_content()?;
         let (body, epilogue) = (self.content_since(start), self.content_since(epilogue_start));
-        Ok(Some(Entity { header, body, parts, preamble, epilogue }))
+        Ok(Some(Entity { header, media_type, body, parts, preamble, epilogue }))
     }
 
     /// The range up to the current line. The line break before a delimiter belongs to the delimiter.

@@ -39,7 +39,6 @@ mod proved_content;
 mod read;
 mod reliance;
 mod statement;
-mod summary;
 mod texts;
 mod timeline;
 mod write;
@@ -57,7 +56,6 @@ pub use fonts::FallbackFont;
 pub(crate) use read::read_all;
 pub use read::{Contents, ReadError, read, read_with_pdf};
 pub use statement::Statement;
-pub use summary::{Attachment, Summary};
 pub use texts::{Language, Texts};
 pub use timeline::{Event, EventKind};
 

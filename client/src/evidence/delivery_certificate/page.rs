@@ -1,10 +1,10 @@
 //! Builds the certificate's content as a sequence of layout blocks.
 
+use fairpost_mime::mime::Summary;
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 
 use super::history::MAX_EVENTS;
 use super::proved_content::{EmbeddedMailKind, VerifiedFacts};
-use super::summary::Summary;
 use super::{Brand, Certificate, Logo, Statement, Texts, TimeZone};
 
 /// How a certificate is checked. It is the same in every language.
@@ -260,8 +260,8 @@ impl PageContentBuilder<'_> {
             rows.extend(attachment_rows(
                 texts,
                 attachment.name.as_deref(),
-                attachment.bytes as u64,
-                &attachment.sha256,
+                attachment.bytes,
+                &Digest::new(attachment.sha256),
             ));
         }
         let omitted = summary.attachments.len().saturating_sub(MAX_ATTACHMENTS);

@@ -2,6 +2,7 @@
 
 use std::io::{self, Cursor};
 
+use fairpost_mime::mime::Summary;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::ids::{Timestamp, Verdict};
@@ -10,7 +11,6 @@ use fairpost_proto::proof_of_posting::PostingProof;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::{self, ContentCheck};
 
-use super::summary::Summary;
 use super::{Certificate, Error, MAX_SEALED, MainProof, SELF_DESCRIBED};
 use crate::evidence::content_proof;
 use crate::files::proof_head::ProofHead;
@@ -88,9 +88,12 @@ impl VerifiedFacts {
         {
             remaining_bytes.checked_sub(opening.len()).ok_or(Error::TooLong)?;
             content_proof::check(&terms, opening, io::sink())?;
-            let mail = opening.get(content_proof::HEADER_BYTES..).filter(|_| options.shows_mail_summary);
-            (facts.embedded_mail_kind, facts.mail_summary) =
-                (EmbeddedMailKind::Opening, mail.and_then(Summary::of));
+            facts.embedded_mail_kind = EmbeddedMailKind::Opening;
+            if let Some(mail) =
+                opening.get(content_proof::HEADER_BYTES..).filter(|_| options.shows_mail_summary)
+            {
+                facts.mail_summary = Summary::read(&mut Cursor::new(mail))?;
+            }
             let (name, media_type) = (content_proof::FILE_NAME, content_proof::MEDIA_TYPE);
             facts.embedded_files.push(EmbeddedFile {
                 name,
@@ -211,7 +214,9 @@ impl VerifiedFacts {
                     verify::verify_with_mail(proof, options.trust, reader, out)?.opening
                 {
                     self.embedded_mail_kind = EmbeddedMailKind::Decryptable;
-                    self.mail_summary = options.shows_mail_summary.then(|| Summary::of(&plaintext)).flatten();
+                    if options.shows_mail_summary {
+                        self.mail_summary = Summary::read(&mut Cursor::new(&plaintext))?;
+                    }
                 }
             }
         }

@@ -1,9 +1,8 @@
-//! `tests/vectors/reliance.json`, `operators.json` and `attachments.json`, which the verification page shares.
+//! `tests/vectors/reliance.json` and `operators.json`, which the verification page shares.
 //!
 //! With `FAIRPOST_NEW_RELIANCE_VECTORS` set, the tests first replace these files.
 
 use fairpost::Trust;
-use fairpost::delivery_certificate::Summary;
 use serde_json::{Value, json};
 
 use super::*;
@@ -47,28 +46,5 @@ fn check_vectors(name: &str, cases: fn() -> Cases) {
         let parties = Parties::of_proof(&proof).unwrap();
         assert_eq!(vector["confirmed"], parties.confirmed().is_some(), "{}", vector["name"]);
         assert_eq!(vector["recipient_ca"], parties.recipient.unwrap().ca.name, "{}", vector["name"]);
-    }
-}
-
-/// The attachments of the gateway's sample mails, which are as mail programs write them.
-#[test]
-fn attachments_of_sample_mails_stay_the_same() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors/attachments.json");
-    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("mime/samples");
-    let vector = |name: &str| {
-        let all = Summary::of(&fs::read(samples.join(name)).unwrap()).unwrap().attachments.into_iter();
-        let all = all
-            .map(|file| json!({"name": file.name, "bytes": file.bytes, "sha256": file.sha256.to_string()}));
-        json!({"name": name, "attachments": all.collect::<Value>()})
-    };
-    if std::env::var_os("FAIRPOST_NEW_RELIANCE_VECTORS").is_some() {
-        let mut names: Vec<_> =
-            fs::read_dir(&samples).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-        names.sort();
-        let all: Value = names.iter().map(|name| vector(name.to_str().unwrap())).collect();
-        fs::write(path, format!("{all:#}\n")).unwrap();
-    }
-    for stored in serde_json::from_slice::<Vec<Value>>(&fs::read(path).unwrap()).unwrap() {
-        assert_eq!(vector(stored["name"].as_str().unwrap()), stored);
     }
 }

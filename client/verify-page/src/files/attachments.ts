@@ -32,6 +32,8 @@ const MIME_NOTICE_WORDS = new Set(
 const MAX_MIME_NOTICE = 256;
 /** With more pictures from `data:` URLs, the recipient's page lists no further one. */
 const MAX_PICTURES = 2000;
+/** A byte order mark, after which not all programs find a header, and the separator line of an mbox file. */
+const FILE_PREFIX = /^(\xef\xbb\xbf)?(?:From (?:[^\n@]*@.*|.*:..:.. [12]... *)\r?\n)?/;
 const TNEF_SIGNATURE = "789f3e22";
 const ENCODED_BLOCK = /^(begin [0-7]{3,6} |-----BEGIN PGP MESSAGE-----)/m;
 
@@ -86,8 +88,7 @@ class LetterReader {
   private recipientBytes = 0;
 
   read(mail: Bytes): Letter {
-    // A byte order mark, after which not all programs find a header, or the separator line of an mbox file.
-    const [prefix = "", bom] = /^(\xef\xbb\xbf)|^From [^\n@]*@.*\r?\n/.exec(ascii(mail.subarray(0, 1000))) ?? [];
+    const [prefix = "", bom] = FILE_PREFIX.exec(ascii(mail.subarray(0, 1000))) ?? [];
     const root = parseParts(mail.subarray(prefix.length));
     this.letter.isAmbiguous = bom !== undefined;
     for (const field of HEADER_FIELDS) {
@@ -138,7 +139,7 @@ class LetterReader {
     const { boundaries, parentType, index, isOtherAlternative } = position;
     const [type, disposition] = [field(entity, "content-type"), field(entity, "content-disposition")];
     const encoding = token(field(entity, "content-transfer-encoding"));
-    const encodedName = parameter(disposition, "filename") ?? parameter(type, "name");
+    const encodedName = [parameter(disposition, "filename"), parameter(type, "name")].find(Boolean);
     const name = encodedName && decodeWords(encodedName);
     const decoded = decodeTransfer(entity);
     const isInline = token(disposition) !== "attachment";
@@ -148,7 +149,7 @@ class LetterReader {
     this.letter.isAmbiguous ||= hasBoundary(source, boundaries) || !isStrictlyEncoded(source, encoding);
 
     // The same files as in the certificate's list, unless the mail is ambiguous.
-    if (!isText || name !== undefined || (parentType === "multipart/related" && index > 0)) {
+    if (!isText || name !== undefined) {
       const content = decoded ?? entity.body;
       const subject = /^message\/(rfc822|global)$/.test(mediaType) ? subjectOf(content) : undefined;
       const sha256 = hex(digest(content));
@@ -278,7 +279,7 @@ function omissionOf(mediaType: string, name: string, content: Bytes): Omission {
   return container?.[0] ?? (isPicture ? "picture" : "other");
 }
 
-/** Some parsers, including the certificate's, split at a boundary that does not have a line to itself. */
+/** Some parsers split at a boundary that does not have a line to itself. */
 const hasBoundary = (content: string, boundaries: string[]): boolean =>
   boundaries.some((boundary) => content.includes(`--${boundary.slice(0, MAX_BOUNDARY)}`));
 

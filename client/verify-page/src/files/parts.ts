@@ -60,12 +60,31 @@ function splitMultipart(body: Bytes, boundary: string): { preamble: Bytes; parts
   return { preamble, parts, epilogue };
 }
 
-/** Absent if the encoding is unknown, or malformed base64. */
+/** Absent if the encoding is unknown, or the content malformed. */
 export function decodeTransfer(entity: Entity): Bytes | undefined {
   const [{ body }, encoding] = [entity, token(field(entity, "content-transfer-encoding"))];
   if (encoding === "quoted-printable") return fromQuotedPrintable(trimLineEnds(body), body.includes(0x0d));
   if (encoding === "base64") return fromBase64(ascii(body));
+  if (/^(x-)?uue(ncode)?$/.test(encoding)) return fromUuencode(body);
   return /^([78]-?bit|binary|)$/.test(encoding) ? body : undefined;
+}
+
+/** Absent if the lines claim far more bytes than they have. `begin` and `end` start with no valid length. */
+function fromUuencode(body: Bytes): Bytes | undefined {
+  const decoded = new Uint8Array(2 * body.length + 1024);
+  let length = 0;
+  for (const [line] of ascii(body).matchAll(/[^\n]+/g)) {
+    const count = line.charCodeAt(0) - 0x20;
+    if (count > 63) continue;
+    if (length + count > decoded.length) return undefined;
+    // Trailing spaces, which stand for zeros, may have been stripped.
+    const digit = (at: number): number => (line.charCodeAt(at) > 0x20 ? (line.charCodeAt(at) - 0x20) & 63 : 0);
+    for (let index = 0; index < count; index++) {
+      const [at, shift] = [1 + index + Math.floor(index / 3), (index % 3) * 2];
+      decoded[length++] = (digit(at) << (2 + shift)) | (digit(at + 1) >> (4 - shift));
+    }
+  }
+  return decoded.subarray(0, length);
 }
 
 /** White space at the end of a quoted-printable line is not content (RFC 2045 §6.7). Also drops each CR. */

@@ -80,8 +80,9 @@ impl StoredLetter {
         // A part of a later `multipart/alternative` branch carries the text's length before the first branch, which
         // shows whether an earlier branch has supplied the text.
         let mut pending = Vec::from_iter(root.map(|root| (root, None)));
-        while let Some((Entity { header, body, parts, .. }, length_before_alternatives)) = pending.pop() {
-            let (media_type, name) = (header.content_type().value, header.file_name(charset_hint.as_deref()));
+        while let Some((entity, length_before_alternatives)) = pending.pop() {
+            let is_attachment = entity.is_attachment();
+            let Entity { header, media_type, body, parts, .. } = entity;
             if !parts.is_empty() {
                 let length = (media_type == "multipart/alternative").then_some(text_and_files.text.len());
                 let parts = parts.into_iter().enumerate().rev();
@@ -90,15 +91,12 @@ impl StoredLetter {
                 }));
                 continue;
             }
-            let is_text = name.is_none()
-                && header.disposition().value != "attachment"
-                && matches!(media_type.as_str(), "" | "text/plain" | "text/html");
-            let name = name.map_or_else(
+            let name = header.file_name(charset_hint.as_deref()).map_or_else(
                 || default_file_name(&media_type, text_and_files.files.len() + 1),
                 |name| file_name(&name),
             );
             let part = Part { name, body, encoding: header.encoding().unwrap_or(Encoding::Plain) };
-            if !is_text {
+            if is_attachment {
                 text_and_files.files.push(part);
             } else if length_before_alternatives.is_some_and(|length| length < text_and_files.text.len()) {
                 text_and_files.is_simplified = true;

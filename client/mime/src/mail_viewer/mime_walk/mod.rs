@@ -40,11 +40,7 @@ pub(super) fn build_structure(
         container_count: 0,
         unpacked_bytes: 0,
     };
-    walk.visit_entity(
-        mail,
-        content,
-        Context { mode: DisplayMode::Show, depth: 0, message_index: 0, is_in_multipart_digest: false },
-    )?;
+    walk.visit_entity(mail, content, Context { mode: DisplayMode::Show, depth: 0, message_index: 0 })?;
     let mut structure = walk.structure;
     name_files(&mut structure.files, texts);
     // Download URLs number the files in this order: real attachments first, then other forms of what is shown
@@ -105,7 +101,6 @@ struct Context {
     /// How many containers (forwarded messages, S/MIME, TNEF) enclose the part.
     depth: usize,
     message_index: usize,
-    is_in_multipart_digest: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -181,7 +176,6 @@ impl MimeWalker<'_> {
 
     fn visit_parts(&mut self, entity: &Entity, source: &TempFileRange, context: Context) -> io::Result<()> {
         let content_type = entity.header.content_type();
-        let context = Context { is_in_multipart_digest: content_type.value == "multipart/digest", ..context };
         let root_part_index = match content_type.value.as_str() {
             "multipart/alternative" => return self.visit_alternatives(&entity.parts, source, context),
             "multipart/related" => {
@@ -226,13 +220,11 @@ impl MimeWalker<'_> {
     fn visit_leaf(&mut self, entity: &Entity, source: &TempFileRange, context: Context) -> io::Result<()> {
         let (header, content_type) = (&entity.header, entity.header.content_type());
         let disposition = header.disposition().value;
-        let default_type = if context.is_in_multipart_digest { "message/rfc822" } else { "text/plain" };
         let urls =
             [header.content_id().map(|id| format!("cid:{id}")), Some(header.text("content-location", None))];
         let mut part = Part {
             name: header.file_name(self.charset.as_deref()),
-            media_type: if content_type.value.contains('/') { &content_type.value } else { default_type }
-                .to_owned(),
+            media_type: entity.media_type.clone(),
             role: if disposition == "attachment" { AttachmentRole::Attached } else { AttachmentRole::Inline },
             origin: if context.depth == 0 { Origin::MimePart } else { Origin::Container },
             urls: urls.into_iter().flatten().filter(|url| (1..=MAX_URL_BYTES).contains(&url.len())).collect(),
@@ -265,12 +257,11 @@ impl MimeWalker<'_> {
                         has_parameter("format", "flowed").then(|| has_parameter("delsp", "yes"));
                     self.add_plain_text(&part.decoded()?, charset.as_deref(), flowed_delsp, context)?;
                 }
-                if part.name.is_none() && is_body {
+                if !entity.is_attachment() {
                     if is_shown || part.content.len() < 16 && part.magic_bytes()?.trim_ascii().is_empty() {
                         return Ok(());
-                    } else if context.mode == DisplayMode::OtherAlternative {
-                        part.role = AttachmentRole::Source;
                     }
+                    part.role = AttachmentRole::Source;
                 }
                 self.add_download(part, context)
             }
@@ -466,4 +457,48 @@ fn is_mime_notice(preamble: &TempFileRange) -> io::Result<bool> {
 
 fn is_picture(head: &[u8]) -> bool {
     attachment_names::sniff_media_type(head).is_some_and(|media_type| media_type.starts_with("image/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::io::Cursor;
+
+    use serde_json::{Value, json};
+    use sha2::{Digest as _, Sha256};
+
+    use super::*;
+    use crate::mail_viewer::fuzzing::Untranslated;
+    use crate::mime::Summary;
+
+    /// The verification page's tests check the same vectors. One without a `mail` names a sample.
+    #[test]
+    fn certificate_and_page_list_the_attachments_of_the_shared_vectors() {
+        let read = |path: &str| fs::read(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let vectors: Vec<Value> = serde_json::from_slice(&read("vectors/attachments.json")).unwrap();
+        assert!(!vectors.is_empty());
+        for vector in vectors {
+            let name = vector["name"].as_str().unwrap();
+            let mail = vector["mail"].as_str().map_or_else(|| read(&format!("samples/{name}")), Vec::from);
+            let listed_files = Summary::read(&mut Cursor::new(&mail)).unwrap().unwrap().attachments;
+            let found: Value = listed_files
+                .iter()
+                .map(|file| json!({"name": file.name, "bytes": file.bytes, "sha256": hex::encode(file.sha256)}))
+                .collect();
+            assert_eq!(found, vector["attachments"], "{name}");
+
+            let mail = TempFileRange::new(Cursor::new(mail)).unwrap();
+            let mut downloads = MailStructure::read(&mail, &Untranslated).unwrap().unwrap().files;
+            downloads.retain(|file| {
+                file.origin == Origin::MimePart && !file.name.starts_with("read-version-file")
+            });
+            downloads.sort_by_key(|file| file.key);
+            assert_eq!(downloads.len(), listed_files.len(), "{name}");
+            for (download, listed_file) in downloads.iter().zip(&listed_files) {
+                let mut hash = Sha256::new();
+                io::copy(&mut download.read_from(0).unwrap(), &mut hash).unwrap();
+                assert_eq!(<[u8; 32]>::from(hash.finalize()), listed_file.sha256, "{name}");
+            }
+        }
+    }
 }

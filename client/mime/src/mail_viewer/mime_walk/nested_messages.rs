@@ -211,7 +211,7 @@ impl MimeWalker<'_> {
             return None;
         }
         let (depth, message_index) = (context.depth + 1, self.container_count);
-        Some(Context { depth, message_index, is_in_multipart_digest: false, ..context })
+        Some(Context { depth, message_index, ..context })
     }
 
     fn add_unopened_download(

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use fairpost::delivery_certificate::{MAX_SEALED, Summary};
 use fairpost::spool::Spool;
+use fairpost_mime::mime::Summary;
 use serde::Serialize;
 
 /// The JSON key `mail`.
@@ -18,7 +18,7 @@ pub(super) struct MailListing {
 #[derive(Debug, Serialize)]
 struct Attachment {
     name: Option<String>,
-    bytes: usize,
+    bytes: u64,
     sha256: String,
 }
 
@@ -28,7 +28,7 @@ impl MailListing {
         let attachments = summary.attachments.into_iter().map(|file| Attachment {
             name: file.name,
             bytes: file.bytes,
-            sha256: file.sha256.to_string(),
+            sha256: hex::encode(file.sha256),
         });
         Ok(Self {
             subject: summary.subject,
@@ -39,11 +39,8 @@ impl MailListing {
 
     pub(super) fn rows(&self) -> Vec<(&'static str, String)> {
         let Some(attachments) = &self.attachments else {
-            let reason = format!(
-                "NOT LISTED: larger than {} MiB, or not a mail. Save it with --output",
-                MAX_SEALED >> 20
-            );
-            return vec![("Mail", reason)];
+            let reason = "NOT LISTED: not a mail, or too many parts. Save it with --output";
+            return vec![("Mail", reason.to_owned())];
         };
         let quoted =
             |text: &Option<String>, placeholder: &str| text.as_deref().map_or(placeholder.to_owned(), quote);
