@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `mime_walk` | decides for each part whether it is shown, listed or unwrapped |
-//! | `tnef`, `rtf`, `smime`, `plain_text`, `data_urls`, `calendar` | read one format each |
+//! | `tnef`, `rtf`, `plain_text`, `data_urls`, `calendar` | read one format each |
 //! | [`render`], `html`, `images_and_links` | turn the text into filtered markup |
 //! | `spooled_content`, [`attachment_names`] | content on disk; file names and media types |
 //!
@@ -29,7 +29,6 @@ mod mime_walk;
 mod plain_text;
 pub mod render;
 mod rtf;
-mod smime;
 mod spooled_content;
 mod tnef;
 

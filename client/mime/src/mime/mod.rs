@@ -1,4 +1,4 @@
-//! MIME decoding: structure, header fields, transfer encodings and character sets.
+//! MIME decoding: structure, header fields, transfer encodings, character sets and signed S/MIME.
 //!
 //! Malformed input is never an error: it is decoded as far as a mail client would decode it.
 
@@ -7,12 +7,14 @@ mod encoded_words;
 pub mod flowed;
 mod header;
 mod parameters;
+mod smime;
 mod structure;
 mod summary;
 mod transfer;
 
 pub use header::Header;
 pub use parameters::Parameters;
+pub use smime::{CmsType, SignedContentReader};
 pub use structure::Entity;
 pub use summary::{FileList, ListedFile, Summary};
 pub use transfer::{DecodingIndex, Encoding, TransferDecoder};

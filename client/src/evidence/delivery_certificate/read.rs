@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 
+use fairpost_mime::mime::{CmsType, SignedContentReader};
 use fairpost_proto::proof;
 use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
@@ -14,7 +15,6 @@ use super::pdf_loader::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
 use crate::evidence::{content_proof, pades};
 use crate::messages::file_import::FileType;
 use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
-use crate::messages::mail::smime_opaque_signed::{self, SignedContentReader};
 use crate::messages::mail::{self, MAGIC};
 
 /// Why a certificate can't be read from a PDF.
@@ -140,7 +140,7 @@ pub(crate) fn read_all(mut input: impl Read) -> Result<Vec<(Contents, Vec<u8>)>,
 
 /// Removes the CMS envelope (`.p7m`), if any, that lawyers add when they sign a filing. Its signature is not checked.
 fn without_cms_envelope<'r>(head: &[u8], input: &'r mut dyn Read) -> Box<dyn Read + 'r> {
-    if smime_opaque_signed::is_signed_data(head) {
+    if CmsType::of(head) == Some(CmsType::Signed) {
         Box::new(SignedContentReader::new(input))
     } else {
         Box::new(input)

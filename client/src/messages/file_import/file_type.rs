@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use fairpost_mime::mime::CmsType;
 use fairpost_proto::armor;
 
 use crate::messages::mail::MAGIC;
@@ -9,8 +10,6 @@ use crate::messages::mail::MAGIC;
 /// How Outlook's `.msg` files begin, and all others in Microsoft's compound file format (MS-CFB §2.2).
 const COMPOUND_FILE_MAGIC: &[u8] = b"\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1";
 const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
-/// The content type of enveloped data in CMS (RFC 5652 §6.1), as an object identifier.
-const ENVELOPED_DATA: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x03";
 
 /// How the tags of proofs begin.
 const PROOF_TAG_PREFIXES: [&[u8]; 4] =
@@ -66,7 +65,7 @@ impl FileType {
             return Some(Self::Opening);
         } else if PROOF_TAG_PREFIXES.iter().any(is_proof) {
             return Some(Self::Proof);
-        } else if head.get(..32).unwrap_or(head).windows(11).any(|bytes| bytes == ENVELOPED_DATA) {
+        } else if CmsType::of(head) == Some(CmsType::Encrypted) {
             return Some(Self::Encrypted);
         }
         let text = armor::text(head.get(..1024).unwrap_or(head));

@@ -307,7 +307,7 @@ impl QuotedPrintable {
             let line = line.trim_ascii_end();
             let without_soft_break = line.strip_suffix(b"=");
             self.has_pending_line_break = without_soft_break.is_none();
-            decode_escapes(b'=', without_soft_break.unwrap_or(line), out);
+            decode_escapes(without_soft_break.unwrap_or(line), out);
         } else {
             let escape_length = match line.as_slice() {
                 [.., b'=', _] => 2,
@@ -315,22 +315,22 @@ impl QuotedPrintable {
                 _ => 0,
             };
             self.partial_escape = line.split_off(line.len() - escape_length);
-            decode_escapes(b'=', &line, out);
+            decode_escapes(&line, out);
         }
     }
 
     fn finish(&mut self, out: &mut Vec<u8>) {
         let tail = std::mem::take(&mut self.partial_escape);
-        decode_escapes(b'=', tail.strip_suffix(b"=").unwrap_or(&tail), out);
+        decode_escapes(tail.strip_suffix(b"=").unwrap_or(&tail), out);
     }
 }
 
-/// Decodes bytes that are written as `escape_char` and two hexadecimal digits.
-pub(super) fn decode_escapes(escape_char: u8, mut text: &[u8], out: &mut Vec<u8>) {
+/// Decodes bytes that are written as `=` and two hexadecimal digits.
+fn decode_escapes(mut text: &[u8], out: &mut Vec<u8>) {
     while let Some((first, after)) = text.split_first() {
         text = match after {
             [high, low, rest @ ..]
-                if *first == escape_char && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
+                if *first == b'=' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
                 out.push(hex_digit(*high) << 4 | hex_digit(*low));
                 rest

@@ -1,12 +1,8 @@
-//! Parses the header fields that describe a MIME part (RFC 2045 §5, RFC 2183, RFC 2231).
-//!
-//! The parser is custom because it must run in linear time: each of a malicious mail's many parts may have a header as
-//! long as the limits allow.
+//! Finds the header fields that describe a MIME part (RFC 2045 §5, RFC 2183), also in a header that was damaged.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use fairpost_mime::mime::Parameters;
 
-use super::body::{Encoding, begins_inline_base64, decode_escapes};
+use super::body::{Encoding, begins_inline_base64};
 use super::line_reader::{Lines, MAX_BOUNDARY, MimePartTerminator};
 use super::{EXTENSION, Error, MAX_FIELD, MAX_HEADER, MEDIA_TYPE};
 
@@ -110,46 +106,38 @@ pub(super) fn read(
             value.extend_from_slice(text);
         }
     };
-    let [content_type, disposition, encoding] = values.map(|value| Field::parse(&value));
+    let [content_type, disposition, encoding] =
+        values.map(|value| Parameters::parse(without_comments(&value).trim_ascii()));
     Ok((part(&content_type, &disposition, &encoding, default_type, has_header), terminator))
 }
 
 fn part(
-    content_type: &Field,
-    disposition: &Field,
-    encoding: &Field,
+    content_type: &Parameters,
+    disposition: &Parameters,
+    encoding: &Parameters,
     default_type: &str,
     has_header: bool,
 ) -> Part {
-    let declared_type = content_type.value.to_ascii_lowercase();
-    let media_type =
-        if declared_type.contains(&b'/') { declared_type } else { default_type.as_bytes().to_vec() };
-    let names = [disposition.parameter("filename"), content_type.parameter("name")];
-    let decoded_names: Vec<Vec<u8>> = names.iter().flatten().map(|name| decode_file_name(name)).collect();
+    let media_type = content_type.media_type().unwrap_or(default_type);
+    let names = [disposition.text("filename", None), content_type.text("name", None)];
     let ends_in = |extension: &str| {
-        decoded_names.iter().any(|name| {
-            let name = name.trim_ascii_end();
-            let start = name.len().saturating_sub(extension.len());
-            name.get(start..).is_some_and(|end| end.eq_ignore_ascii_case(extension.as_bytes()))
-        })
+        names.iter().flatten().any(|name| name.trim_end().to_ascii_lowercase().ends_with(extension))
     };
-    let boundary = content_type.parameter("boundary").map(|boundary| boundary.trim_ascii_end().to_vec());
-    let boundary = boundary.filter(|boundary| (1..=MAX_BOUNDARY).contains(&boundary.len()));
-    let is_message =
-        matches!(media_type.as_slice(), b"message/rfc822" | b"message/global") || ends_in(".eml");
+    let boundary = content_type.boundary().filter(|boundary| (1..=MAX_BOUNDARY).contains(&boundary.len()));
+    let is_message = matches!(media_type, "message/rfc822" | "message/global") || ends_in(".eml");
     let kind = match boundary {
-        Some(boundary) if media_type.starts_with(b"multipart/") => MimePartKind::Multipart { boundary },
-        _ if is_message && media_type != MEDIA_TYPE.as_bytes() => MimePartKind::Message,
+        Some(boundary) if media_type.starts_with("multipart/") => MimePartKind::Multipart { boundary },
+        _ if is_message && media_type != MEDIA_TYPE => MimePartKind::Message,
         _ => MimePartKind::Leaf,
     };
     Part {
         has_sealed_extension: ends_in(EXTENSION),
-        name: names.into_iter().flatten().next().map(|name| printable(&String::from_utf8_lossy(&name))),
-        media_type: printable(&String::from_utf8_lossy(&media_type)),
+        name: names.iter().flatten().next().map(|name| printable(name)),
+        media_type: printable(media_type),
         kind,
-        encoding: match encoding.value.to_ascii_lowercase().as_slice() {
-            b"base64" => Encoding::Base64,
-            b"quoted-printable" => Encoding::QuotedPrintable,
+        encoding: match encoding.value.trim_matches('"') {
+            "base64" => Encoding::Base64,
+            "quoted-printable" => Encoding::QuotedPrintable,
             _ => Encoding::Identity,
         },
         has_header,
@@ -171,103 +159,28 @@ pub(super) fn begins_mail(text: &[u8]) -> bool {
         })
 }
 
-/// Decodes a file name's encoded words (RFC 2047 forbids them here, but many programs write them) and percent escapes
-/// (RFC 2231 §4). White space after an encoded word is dropped.
-fn decode_file_name(name: &[u8]) -> Vec<u8> {
-    let (mut rest, mut words_decoded, mut decoded) = (name, Vec::new(), Vec::new());
-    while let Some((first, after)) = rest.split_first() {
-        rest = match encoded_word(rest) {
-            Some((word, after)) => {
-                words_decoded.extend(word);
-                after.trim_ascii_start()
-            }
-            None => {
-                words_decoded.push(*first);
-                after
-            }
-        };
-    }
-    decode_escapes(b'%', &words_decoded, &mut decoded);
-    decoded
-}
-
-/// The encoded word that `text` begins with, `=?charset?encoding?…?=`, decoded; and what follows it.
-fn encoded_word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
-    let mut parts = text.strip_prefix(b"=?")?.splitn(4, |byte| *byte == b'?');
-    let (_charset, encoding, word) = (parts.next()?, parts.next()?, parts.next()?);
-    let after = parts.next()?.strip_prefix(b"=")?;
-    let word = match encoding {
-        b"B" | b"b" => STANDARD.decode(word).ok()?,
-        b"Q" | b"q" => {
-            let mut plain = Vec::new();
-            decode_escapes(b'=', word, &mut plain);
-            plain
-        }
-        _ => return None,
-    };
-    Some((word, after))
-}
-
 /// `text` made safe to show on a terminal, and truncated.
 fn printable(text: &str) -> String {
     crate::files::escape_control_characters::printable(text).chars().take(100).collect()
 }
 
-/// A field's value and its parameters: `value; name=value; name="value"`.
-#[derive(Default)]
-struct Field {
-    value: Vec<u8>,
-    parameters: Vec<(Vec<u8>, Vec<u8>)>,
-}
-
-impl Field {
-    /// Parses what follows the name. Quotes, escapes, comments and white space outside of quotes are taken out.
-    fn parse(text: &[u8]) -> Self {
-        let mut sections: Vec<Vec<u8>> = Vec::new();
-        let mut section = Vec::new();
-        let (mut quoted, mut escaped, mut comment_depth) = (false, false, 0usize);
-        for byte in text.strip_prefix(b":").unwrap_or(text) {
-            match byte {
-                _ if escaped => {
-                    escaped = false;
-                    if comment_depth == 0 {
-                        section.push(*byte);
-                    }
-                }
-                b'\\' if quoted || comment_depth > 0 => escaped = true,
-                b'"' if comment_depth == 0 => quoted = !quoted,
-                b'(' if !quoted => comment_depth += 1,
-                b')' if comment_depth > 0 => comment_depth -= 1,
-                _ if comment_depth > 0 => {}
-                b';' if !quoted => sections.push(std::mem::take(&mut section)),
-                _ if quoted || !byte.is_ascii_whitespace() => section.push(*byte),
-                _ => {}
-            }
+/// What follows a field's name and colon, without CRs and the comments that relays add (RFC 5322 §3.2.2).
+fn without_comments(field: &[u8]) -> Vec<u8> {
+    let mut value = Vec::new();
+    let (mut is_quoted, mut is_escaped, mut comment_depth) = (false, false, 0_usize);
+    for byte in field.strip_prefix(b":").unwrap_or(field) {
+        let is_in_comment = comment_depth > 0;
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' if is_quoted || is_in_comment => is_escaped = true,
+            b'"' if !is_in_comment => is_quoted = !is_quoted,
+            b'(' if !is_quoted => comment_depth += 1,
+            b')' if is_in_comment => comment_depth -= 1,
+            _ => {}
         }
-        sections.push(section);
-        let mut sections = sections.into_iter();
-        let value = sections.next().unwrap_or_default();
-        let parameters = sections.filter_map(|mut section| {
-            let equals = section.iter().position(|byte| *byte == b'=')?;
-            let value = section.split_off(equals + 1);
-            section.pop();
-            section.make_ascii_lowercase();
-            Some((section, value))
-        });
-        Self { value, parameters: parameters.collect() }
-    }
-
-    /// The value of a parameter. Continuations (`name*0`, `name*1` …, RFC 2231 §3) are joined in the order in which
-    /// they appear. Percent escapes are not decoded, since no boundary needs them.
-    fn parameter(&self, name: &str) -> Option<Vec<u8>> {
-        let plain = self.parameters.iter().find(|(key, _)| key == name.as_bytes());
-        if let Some((_, value)) = plain {
-            return Some(value.clone());
+        if !is_in_comment && comment_depth == 0 && *byte != b'\r' {
+            value.push(*byte);
         }
-        let is_continuation =
-            |key: &[u8]| key.strip_prefix(name.as_bytes()).is_some_and(|rest| rest.starts_with(b"*"));
-        let sections = self.parameters.iter().filter(|(key, _)| is_continuation(key));
-        let joined: Vec<u8> = sections.flat_map(|(_, value)| value).copied().collect();
-        if joined.is_empty() { None } else { Some(joined) }
     }
+    value
 }

@@ -4,11 +4,13 @@
 
 use std::io::{self, BufReader, Read};
 
+use fairpost_mime::mime::{CmsType, SignedContentReader};
+
 use super::body::{Body, Encoding, begins_inline_base64};
 use super::line_reader::{Lines, MimePartTerminator};
 use super::mime_headers::{self, MimePartKind, Part};
 use super::normalize::{normalized, read_chunk};
-use super::{Error, MAX_FORWARDED, MAX_NESTED, smime_opaque_signed, tnef};
+use super::{Error, MAX_FORWARDED, MAX_NESTED, tnef};
 
 /// The maximum nesting depth of content that is embedded in a leaf, such as a pasted mail or inline base64.
 const MAX_EMBEDDED_DEPTH: usize = 4;
@@ -196,11 +198,8 @@ impl Walk<'_> {
                 self.visit_leaf(MimeLeafPart::default(), content, inner_depth)
             });
         }
-        if smime_opaque_signed::is_signed_data(&leaf.head) {
-            return self.walk_decoded_message(
-                &mut smime_opaque_signed::SignedContentReader::new(content),
-                inner_depth,
-            );
+        if CmsType::of(&leaf.head) == Some(CmsType::Signed) {
+            return self.walk_decoded_message(&mut SignedContentReader::new(content), inner_depth);
         }
         let mut input = BufReader::with_capacity(BUFFER_BYTES, normalized(content)?);
         if mime_headers::begins_mail(io::BufRead::fill_buf(&mut input)?) && depth.forwarded < MAX_FORWARDED {

@@ -34,7 +34,6 @@ pub(crate) mod mime_walk;
 mod normalize;
 #[cfg(test)]
 mod simulated_relay_edits;
-pub(crate) mod smime_opaque_signed;
 #[cfg(test)]
 mod tests;
 mod tnef;

@@ -264,6 +264,17 @@ fn without_a_sealed_part_the_error_lists_the_media_types() {
 }
 
 #[test]
+fn the_name_of_a_sealed_part_is_decoded() {
+    let part =
+        "Content-Type: (a comment) x/y; name=\"=?iso-8859-1?q?F=FCr_Ben_(1).fairpost?=\"\r\n\r\nsealed";
+    let (found, _) = extract(&multipart(&[part])).unwrap();
+    assert_eq!(
+        (found.media_type.as_deref(), found.name.as_deref()),
+        (Some("x/y"), Some("Für Ben (1).fairpost"))
+    );
+}
+
+#[test]
 fn names_from_a_mail_have_no_control_characters() {
     let part =
         "Content-Type: application/vnd.fairpost.sealed+cose; name=\"\x1b[2J\x07x.fairpost\"\r\n\r\nFPSEAL1\n";

@@ -5,11 +5,10 @@ use std::io;
 use super::alternatives::is_blank;
 use super::{Context, DisplayMode, MAX_HTML_BYTES, MimeWalker, Part};
 use crate::mail_viewer::html::text_without_tags;
-use crate::mail_viewer::spooled_content::is_malformed;
 use crate::mail_viewer::{
-    AttachmentRole, BodyBlock, DisplayedHeaders, OmittedContent, attachment_names, rtf, smime, tnef,
+    AttachmentRole, BodyBlock, DisplayedHeaders, OmittedContent, attachment_names, rtf, tnef,
 };
-use crate::mime::{Encoding, Entity};
+use crate::mime::{CmsType, Encoding, Entity, SignedContentReader};
 
 /// Limits on containers: how deep they nest, how many there are, and their total size.
 const MAX_CONTAINER_DEPTH: usize = 5;
@@ -65,16 +64,19 @@ impl MimeWalker<'_> {
         let Some(inner_context) = self.enter_container(&part, context) else {
             return self.add_download(part, context);
         };
-        let content = match smime::open(&part.decoded()?) {
-            Ok(smime::CmsContent::Signed(content)) => content,
-            Ok(smime::CmsContent::Encrypted) => {
+        let cms = part.decoded()?;
+        match CmsType::of(&cms.head(32)?) {
+            Some(CmsType::Signed) => {}
+            Some(CmsType::Encrypted) => {
                 return self.add_unopened_download(part, OmittedContent::Encrypted, context);
             }
-            Err(error) if is_malformed(&error) => {
-                return self.add_unopened_download(part, OmittedContent::Wrapper, context);
-            }
-            Err(error) => return Err(error),
-        };
+            None => return self.add_unopened_download(part, OmittedContent::Wrapper, context),
+        }
+        let mut reader = SignedContentReader::new(cms.reader());
+        let content = cms.append_to_file(&mut reader)?;
+        if reader.is_malformed {
+            return self.add_unopened_download(part, OmittedContent::Wrapper, context);
+        }
         // `contract.pdf.p7m` is a signed file, and `smime.p7m` a signed MIME entity.
         let stem =
             part.name.as_ref().filter(|_| part.has_extension(".p7m")).and_then(|name| name.rsplit_once('.'));
