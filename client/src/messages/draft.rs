@@ -29,7 +29,7 @@
 //! - Signed parts are left intact, since their signature would break: their private fields are reported instead
 //!   ([`Warning::Kept`]). A mail that is attached in base64 is not inspected.
 //! - A file that is not a mail is sealed as it is, with a warning. An empty mail is rejected, so that nobody signs a
-//!   receipt for it ([`Error::Empty`]).
+//!   receipt for it ([`Error::Empty`]). So is one in UTF-16, which its recipient could not read ([`Error::Utf16`]).
 //! - Memory does not grow with the mail (`client/tests/promises/long_draft.rs`).
 
 mod header;
@@ -44,6 +44,7 @@ use std::ops::Range;
 use fairpost_proto::armor;
 use fairpost_proto::delivery_terms::Address;
 
+use super::file_import::FileType;
 use private_header_scan::ScanResult;
 pub use warning::{FileKind, Warning};
 
@@ -59,6 +60,12 @@ pub enum Error {
         "the mail is empty, and its recipient would sign a receipt for no content: save or export it again"
     )]
     Empty,
+    /// The file is in UTF-16. Converting it would sign other bytes than the sender gave.
+    #[error(
+        "the file is saved in UTF-16, which mail programs can't show: save it as .eml again, or convert it to \
+         UTF-8, and seal that"
+    )]
+    Utf16,
     /// Reading failed.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -82,12 +89,13 @@ impl<M: Read + Seek> Draft<M> {
     ///
     /// # Errors
     ///
-    /// [`Error::Empty`] if the input is empty, or has only private header fields and white space; [`Error::Io`].
+    /// [`Error::Empty`] if the input is empty, or has only private header fields and white space;
+    /// [`Error::Utf16`]; [`Error::Io`].
     pub fn read(mut mail: M) -> Result<Self, Error> {
         let start_offset = mail.stream_position()?;
         let (removed_ranges, scan_result) = private_header_scan::scan(&mut mail)?;
         let mut draft = Self { mail, start_offset, position: 0, removed_ranges, scan_result };
-        draft.check_not_blank()?;
+        draft.check_readable()?;
         Ok(draft)
     }
 
@@ -108,15 +116,22 @@ impl<M: Read + Seek> Draft<M> {
         self.scan_result.warnings(recipient)
     }
 
-    /// Fails if the draft has only white space. Windows saves an empty text as a byte order mark and a line ending, in
-    /// UTF-8 or UTF-16.
-    fn check_not_blank(&mut self) -> Result<(), Error> {
+    /// Fails if the draft has only white space, or is in UTF-16. Windows saves an empty text as a byte order mark and a
+    /// line ending.
+    fn check_readable(&mut self) -> Result<(), Error> {
         self.rewind()?;
         let mut start = Vec::new();
         (&mut *self).take(MAX_BLANK_BYTES + 1).read_to_end(&mut start)?;
         self.rewind()?;
         let is_blank = armor::text(&start).chars().all(char::is_whitespace);
-        if is_blank && start.len() as u64 <= MAX_BLANK_BYTES { Err(Error::Empty) } else { Ok(()) }
+        if is_blank && start.len() as u64 <= MAX_BLANK_BYTES {
+            return Err(Error::Empty);
+        }
+        let has_utf16_bom = matches!(start.as_slice(), [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        if has_utf16_bom || FileType::of(&start) == Some(FileType::UnmarkedUtf16) {
+            return Err(Error::Utf16);
+        }
+        Ok(())
     }
 
     /// Converts an offset in the draft to one in the original mail.

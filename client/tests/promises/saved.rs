@@ -81,7 +81,6 @@ fn saved_forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
         ("quoted", format!("Did you mean this?\n\n> > {}", text.replace('\n', "\n> > ")).into_bytes()),
         ("copied with no-break spaces", text.replace('\n', "\u{A0}\n\u{A0} ").into_bytes()),
         ("redirected by PowerShell", in_utf16(&crlf)),
-        ("with CR alone", text.replace('\n', "\r").into_bytes()),
         ("with CR CR LF", text.replace('\n', "\r\r\n").into_bytes()),
         ("with a line above", format!("\u{FEFF}Ben's:\n\n{text}").into_bytes()),
         ("with an empty line between lines", text.replace('\n', "\n\n").into_bytes()),
@@ -146,9 +145,9 @@ fn sealed_parts_are_found_however_saved() {
     );
     for (form, file) in [
         ("with LF", mail.replace("\r\n", "\n").into_bytes()),
-        ("with CR alone", mail.replace("\r\n", "\r").into_bytes()),
         ("with CR CR LF", mail.replace("\r\n", "\r\r\n").into_bytes()),
         ("in UTF-16", in_utf16(&mail)),
+        ("in UTF-16BE", format!("\u{FEFF}{mail}").encode_utf16().flat_map(u16::to_be_bytes).collect()),
         ("with a line above", format!("\u{FEFF}Anna's mail:\r\n\r\n{mail}").into_bytes()),
         ("with a line above its header", format!("Anna's mail\r\n{mail}").into_bytes()),
         ("quoted", format!("> {}", mail.replace('\n', "\n> ")).into_bytes()),
@@ -199,8 +198,8 @@ fn containers_of_other_programs_are_unpacked() {
     }
 }
 
-/// Files that the parser can't unpack, each with the name that the error gives it.
-fn opaque_containers() -> [(Vec<u8>, &'static str); 4] {
+/// Files that the parser can't unpack or read, each with the name that the error gives it.
+fn opaque_containers() -> [(Vec<u8>, &'static str); 6] {
     let outlook = [b"\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1".as_slice(), &[0; 5000]].concat();
     let zip = [b"PK\x03\x04".as_slice(), &[0; 100]].concat();
     let enveloped = b"\x30\x80\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x03\xA0\x80";
@@ -209,6 +208,8 @@ fn opaque_containers() -> [(Vec<u8>, &'static str); 4] {
         (outlook, "an Outlook .msg file"),
         (zip, "a zip archive"),
         (mail_with_attachment(enveloped, "smime.p7m"), "an encrypted mail"),
+        (in_utf16(&multipart(&["\r\nHello"]))[2..].to_vec(), "UTF-16 without a byte order mark"),
+        (multipart(&["\r\nHello"]).replace('\n', "").into_bytes(), "lines end in CR alone"),
     ]
 }
 

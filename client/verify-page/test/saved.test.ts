@@ -44,12 +44,16 @@ function savedTexts(bytes: Buffer): [string, Buffer][] {
   });
 }
 
+/** The page reads these forms too, and the command asks to save them again. */
+const PAGE_ONLY_FORMS = ["CR", "UTF-16 without BOM"];
+
 test("finds a trust file however it was saved", () => {
   const lines = TRUST.toString().replaceAll("\n", "<br>\r\n").replace(" ", "&nbsp;");
   const html = `Content-Type: text/html\r\n\r\n<p>${lines}</p>`;
   const dashes = Buffer.from(TRUST.toString().replaceAll("-----", "\u2014\u2013"));
   for (const [form, trust] of [...savedTexts(TRUST), ...Object.entries({ html: multipart(html), dashes })]) {
     assert.deepEqual(findTrust(trust), findTrust(TRUST), form);
+    if (PAGE_ONLY_FORMS.includes(form)) continue;
     assert.equal(fairpostVerify({ trust, evidence: PROOF }).code, 5, form);
   }
 });
@@ -57,6 +61,7 @@ test("finds a trust file however it was saved", () => {
 test("finds a sealed mail however it was saved", () => {
   for (const [form, mail] of savedTexts(SEALED_MAIL)) {
     assert.deepEqual(findSealed(mail), findSealed(SEALED_MAIL), form);
+    if (PAGE_ONLY_FORMS.includes(form)) continue;
     assert.equal(fairpostVerify({ trust: TRUST, evidence: PROOF, mail }).code, 0, form);
   }
 });
@@ -65,6 +70,7 @@ test("finds a certificate in a saved mail", () => {
   const mail = multipart("\r\nSee the attachments.", attachment(pdfWith()), attachment(PDF));
   for (const [form, evidence] of [...savedTexts(mail), ["base64 alone", binary(base64(PDF))] as const]) {
     assert.deepEqual(findEvidence(evidence), findEvidence(new Uint8Array(PDF)), form);
+    if (PAGE_ONLY_FORMS.includes(form)) continue;
     assert.equal(fairpostVerify({ trust: TRUST, evidence }).code, 0, form);
   }
 });

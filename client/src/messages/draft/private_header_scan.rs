@@ -7,8 +7,9 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
 use super::header::{Addressees, BodyKind, Header, Multipart};
-use super::line_reader::{Encoding, Lines};
+use super::line_reader::Lines;
 use super::warning::FileKind;
+use crate::messages::mail::is_mbox_separator;
 
 /// The maximum nesting depth of multiparts that is followed.
 const MAX_NESTED: usize = 32;
@@ -22,7 +23,6 @@ pub(super) struct ScanResult {
     pub(super) signed_private_fields: Vec<String>,
     /// The file's type, if it is not a mail.
     pub(super) non_mail_kind: Option<FileKind>,
-    pub(super) is_utf16: bool,
     /// How many mails are in the file.
     pub(super) mail_count: u64,
     pub(super) addressees: Addressees,
@@ -34,13 +34,12 @@ pub(super) fn scan(mail: &mut (impl Read + Seek)) -> io::Result<(Vec<Range<u64>>
     let mut head = Vec::new();
     (&mut *mail).take(8).read_to_end(&mut head)?;
     mail.seek(SeekFrom::Start(start_offset))?;
-    let encoding = Encoding::of(&head);
     let mut scanner = Scanner {
-        lines: Lines::new(mail, encoding),
+        lines: Lines::new(mail),
         open_multiparts: Vec::new(),
         mbox_state: Mbox::No,
         removed_ranges: Vec::new(),
-        scan_result: ScanResult { is_utf16: encoding != Encoding::Bytes, ..ScanResult::default() },
+        scan_result: ScanResult::default(),
     };
     scanner.run()?;
     let Scanner { removed_ranges, scan_result: mut findings, .. } = scanner;
@@ -219,10 +218,4 @@ impl Scanner<'_> {
 /// as Apple Mail does.
 fn is_preamble_line(line: &[u8]) -> bool {
     line.trim_ascii().iter().all(u8::is_ascii_digit) || line.starts_with(b"From ")
-}
-
-/// Whether a line separates mails in an mbox file: "From ", the sender, and a time with seconds (RFC 4155).
-fn is_mbox_separator(line: &[u8]) -> bool {
-    let is_time = |word: &[u8]| matches!(word, [_, _, b':', _, _, b':', _, _]);
-    line.starts_with(b"From ") && line.split(|byte| *byte == b' ').any(is_time)
 }

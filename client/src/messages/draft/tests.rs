@@ -30,10 +30,6 @@ fn strip(mail: impl AsRef<[u8]>) -> (String, Vec<String>) {
     (String::from_utf8_lossy(&read_all(&mut draft)).into_owned(), left_out.unwrap_or_default())
 }
 
-fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
-    text.encode_utf16().flat_map(unit).collect()
-}
-
 #[test]
 fn private_fields_are_removed_in_every_file_format() {
     let private =
@@ -52,17 +48,16 @@ fn private_fields_are_removed_in_every_file_format() {
             let (found, left_out) = strip(mail);
             assert_eq!(found, expected, "{mail:?}");
             assert_eq!(left_out, names, "{mail:?}");
-            for (unit, has_bom) in [(u16::to_le_bytes as fn(u16) -> [u8; 2], true), (u16::to_be_bytes, false)]
-            {
-                let to_utf16 = |text: &str| {
-                    let bom = if has_bom && !text.starts_with('\u{feff}') { "\u{feff}" } else { "" };
-                    utf16(&format!("{bom}{text}"), unit)
-                };
-                // Without a BOM, UTF-16 is detected only if the file begins with letters or digits.
-                if has_bom || prefix.starts_with(|char: char| char.is_alphanumeric()) {
-                    assert_eq!(read_all(&mut draft(to_utf16(mail))), to_utf16(&expected), "{mail:?}");
-                }
-            }
+        }
+    }
+}
+
+#[test]
+fn a_mail_in_utf16_is_rejected() {
+    for text in [format!("\u{feff}{CLEAN}"), CLEAN.to_owned()] {
+        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            let mail: Vec<u8> = text.encode_utf16().flat_map(to_bytes).collect();
+            assert!(matches!(Draft::read(Cursor::new(mail)), Err(Error::Utf16)), "{text:?}");
         }
     }
 }

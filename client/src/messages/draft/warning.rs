@@ -30,8 +30,6 @@ pub enum Warning {
     },
     /// The file is not a mail.
     NoMail(FileKind),
-    /// The file is encoded in UTF-16, which mail clients can't read.
-    Utf16,
     /// The file contains several mails, like a mail client's exported mailbox.
     Several {
         /// How many.
@@ -94,10 +92,6 @@ impl fmt::Display for Warning {
                     FileKind::Outlook => "Save the mail as .eml, or attach this file to a new one",
                     _ => "Attach it to a mail, save the mail as .eml",
                 }
-            ),
-            Self::Utf16 => f.write_str(
-                "the mail is saved in UTF-16, and most programs will not show it to the recipient. Save it as \
-                 .eml again, or convert it to UTF-8, and seal that",
             ),
             Self::Several { mails } => write!(
                 f,
@@ -204,9 +198,6 @@ impl ScanResult {
         }
         if !self.signed_private_fields.is_empty() {
             warnings.push(Warning::Kept { fields: self.signed_private_fields.clone() });
-        }
-        if self.is_utf16 {
-            warnings.push(Warning::Utf16);
         }
         if self.mail_count > 1 {
             warnings.push(Warning::Several { mails: self.mail_count });

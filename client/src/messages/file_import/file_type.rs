@@ -47,6 +47,10 @@ pub enum FileType {
     Encrypted,
     /// The opening of a mail's commitment.
     Opening,
+    /// A text in UTF-16 without a byte order mark.
+    UnmarkedUtf16,
+    /// A text whose lines end in CR alone.
+    CrLineEnds,
 }
 
 impl FileType {
@@ -68,7 +72,15 @@ impl FileType {
         } else if CmsType::of(head) == Some(CmsType::Encrypted) {
             return Some(Self::Encrypted);
         }
-        let text = armor::text(head.get(..1024).unwrap_or(head));
+        let head = head.get(..1024).unwrap_or(head);
+        if matches!(head, [b' '..=b'~', 0, b' '..=b'~', 0, ..] | [0, b' '..=b'~', 0, b' '..=b'~', ..]) {
+            return Some(Self::UnmarkedUtf16);
+        } else if head.iter().all(|byte| matches!(byte, b'\t' | b'\r' | b' '..))
+            && head.split(|byte| *byte == b'\r').count() > 3
+        {
+            return Some(Self::CrLineEnds);
+        }
+        let text = armor::text(head);
         let text = text.trim_start();
         if text.starts_with("Fairpost identity of ") {
             return Some(Self::Identity);
@@ -104,6 +116,10 @@ impl FileType {
             Self::Zip => "a zip archive: unpack it, and give what was in it",
             Self::Opening => "the opening of a mail",
             Self::Pdf => "a PDF document",
+            Self::UnmarkedUtf16 => {
+                "a text in UTF-16 without a byte order mark: save it as UTF-8, and give that"
+            }
+            Self::CrLineEnds => "a text whose lines end in CR alone: save it with LF or CRLF, and give that",
             Self::Encrypted => {
                 "an encrypted mail: open it in your mail program, save the attachment from there, and give that"
             }
@@ -115,7 +131,12 @@ impl FileType {
         matches!(self, Self::OutlookMail | Self::Zip | Self::Pdf | Self::Encrypted)
     }
 
-    /// The type of an attachment, if it is an opaque container that might hold what is searched for.
+    /// Whether this is a text that must be saved in another form first.
+    pub(crate) const fn is_unreadable_text(&self) -> bool {
+        matches!(self, Self::UnmarkedUtf16 | Self::CrLineEnds)
+    }
+
+    /// The type of an attachment, if it can't be searched but might hold what is searched for.
     pub(crate) fn of_opaque_attachment(
         media_type: Option<&str>,
         name: Option<&str>,
@@ -133,7 +154,7 @@ impl FileType {
             Self::Zip if is_labelled_as(".zip", &["application/zip", "application/x-zip-compressed"]) => {
                 Some(Self::Zip)
             }
-            Self::Encrypted => Some(Self::Encrypted),
+            kind @ (Self::Encrypted | Self::UnmarkedUtf16 | Self::CrLineEnds) => Some(kind),
             _ => None,
         }
     }

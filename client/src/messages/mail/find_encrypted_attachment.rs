@@ -6,8 +6,7 @@ use std::io::{self, Read, Seek as _, SeekFrom, Write};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::mail_sealing;
 
-use super::mime_walk::{MimeLeafPart, PartVisitResult, Visitor, walk};
-use super::normalize::read_chunk;
+use super::mime_walk::{MimeLeafPart, PartVisitResult, Visitor, read_chunk, walk};
 use super::{Error, MAGIC, MEDIA_TYPE};
 use crate::files::spool::Spool;
 use crate::messages::file_import::FileType;
@@ -62,7 +61,7 @@ pub fn find(mut input: impl Read, mut out: impl Write) -> Result<SealedPart, Err
         });
     }
     let kind = FileType::of(&head);
-    if let Some(kind) = kind.filter(FileType::is_opaque_container) {
+    if let Some(kind) = kind.filter(|kind| kind.is_opaque_container() || kind.is_unreadable_text()) {
         return Err(Error::NoSealedPart { seen: kind.to_string() });
     }
     let mut search = SealedPartSearch {

@@ -135,7 +135,7 @@ impl<'a> Lines<'a> {
 
 /// Whether a line separates mails in an mbox file: "From ", the sender, and a time with seconds (RFC 4155). The time is
 /// required because some programs don't escape body lines that begin with "From ".
-fn is_mbox_separator(line: &[u8]) -> bool {
+pub(crate) fn is_mbox_separator(line: &[u8]) -> bool {
     let is_time = |word: &[u8]| matches!(word, [_, _, b':', _, _, b':', _, _]);
     line.starts_with(b"From ") && line.split(|byte| *byte == b' ').any(is_time)
 }

@@ -2,14 +2,14 @@
 //!
 //! All searches share this traversal, each with its own [`Visitor`]. Memory does not grow with the mail.
 
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Cursor, Read};
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use fairpost_mime::mime::{CmsType, SignedContentReader};
 
 use super::body::{Body, Encoding, begins_inline_base64};
 use super::line_reader::{Lines, MimePartTerminator};
 use super::mime_headers::{self, MimePartKind, Part};
-use super::normalize::{normalized, read_chunk};
 use super::{Error, MAX_FORWARDED, MAX_NESTED, tnef};
 
 /// The maximum nesting depth of content that is embedded in a leaf, such as a pasted mail or inline base64.
@@ -53,7 +53,7 @@ pub(crate) trait Visitor {
 
 /// Calls `visitor` for each leaf of `input`: a mail, an mbox file, or any text. Returns the media types seen.
 pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<SeenMediaTypes, Error> {
-    let mut input = BufReader::with_capacity(64 << 10, normalized(input)?);
+    let mut input = BufReader::with_capacity(64 << 10, decode_by_bom(input)?);
     let is_mbox = io::BufRead::fill_buf(&mut input)?.starts_with(b"From ");
     let mut walk = Walk { visitor, seen_types: SeenMediaTypes::default() };
     let mut lines = Lines::new(&mut input, is_mbox);
@@ -63,8 +63,22 @@ pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<SeenMe
 
 /// Whether a text begins like a MIME mail or an mbox file.
 pub(crate) fn is_mail(text: &[u8]) -> io::Result<bool> {
-    let head = read_chunk(&mut normalized(text)?)?;
+    let head = read_chunk(&mut decode_by_bom(text)?)?;
     Ok(head.starts_with(b"From ") || mime_headers::begins_mail(&head))
+}
+
+/// Consumes and returns the first bytes of `input`.
+pub(super) fn read_chunk(input: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut head = Vec::new();
+    input.take(BUFFER_BYTES as u64).read_to_end(&mut head)?;
+    Ok(head)
+}
+
+/// Strips a byte order mark, and converts to UTF-8 if it is that of UTF-16. Other input stays as it is.
+fn decode_by_bom(input: impl Read) -> io::Result<impl Read> {
+    let mut text = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
+    // Callers detect the format in the first read, which would otherwise have only three bytes.
+    Ok(Cursor::new(read_chunk(&mut text)?).chain(text))
 }
 
 struct Walk<'v> {
@@ -155,7 +169,7 @@ impl Walk<'_> {
 
     /// Walks a mail that was decoded from a part, in which the outer boundaries don't apply.
     fn walk_decoded_message(&mut self, mail: &mut dyn Read, depth: Depth) -> Result<(), Error> {
-        let mut input = BufReader::with_capacity(BUFFER_BYTES, normalized(mail)?);
+        let mut input = BufReader::with_capacity(BUFFER_BYTES, decode_by_bom(mail)?);
         self.walk_message(&mut Lines::new(&mut input, false), depth)?;
         Ok(())
     }
@@ -201,7 +215,7 @@ impl Walk<'_> {
         if CmsType::of(&leaf.head) == Some(CmsType::Signed) {
             return self.walk_decoded_message(&mut SignedContentReader::new(content), inner_depth);
         }
-        let mut input = BufReader::with_capacity(BUFFER_BYTES, normalized(content)?);
+        let mut input = BufReader::with_capacity(BUFFER_BYTES, decode_by_bom(content)?);
         if mime_headers::begins_mail(io::BufRead::fill_buf(&mut input)?) && depth.forwarded < MAX_FORWARDED {
             let inner_depth = Depth { forwarded: depth.forwarded + 1, ..inner_depth };
             self.walk_message(&mut Lines::new(&mut input, false), inner_depth)?;

@@ -31,7 +31,6 @@ mod find_encrypted_attachment;
 mod line_reader;
 mod mime_headers;
 pub(crate) mod mime_walk;
-mod normalize;
 #[cfg(test)]
 mod simulated_relay_edits;
 #[cfg(test)]
@@ -44,6 +43,7 @@ use fairpost_proto::ids::Timestamp;
 
 pub use cover_mail::{CoverMail, pack};
 pub use find_encrypted_attachment::{DetectionMethod, SealedPart, find};
+pub(crate) use line_reader::is_mbox_separator;
 
 // The released names, which programs may use.
 #[doc(hidden)]

@@ -84,8 +84,13 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
 pub(super) fn not_a_proof_error(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     let reason = if bytes.is_empty() {
         "the file is empty: `fairpost proof` wrote nothing. Was there a verdict on the mail yet?"
-    } else if let Some(kind @ (FileType::OutlookMail | FileType::Zip | FileType::Encrypted)) =
-        FileType::of(bytes)
+    } else if let Some(
+        kind @ (FileType::OutlookMail
+        | FileType::Zip
+        | FileType::Encrypted
+        | FileType::UnmarkedUtf16
+        | FileType::CrLineEnds),
+    ) = FileType::of(bytes)
     {
         kind.described()
     } else if FileType::of(bytes) == Some(FileType::Opening) {
