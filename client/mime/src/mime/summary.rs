@@ -1,4 +1,4 @@
-//! What identifies a mail's content in a certificate: its subject, Message-ID and attachments, found in constant memory.
+//! What a certificate says of a mail: its subject, Message-ID and attachments, found in constant memory.
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
