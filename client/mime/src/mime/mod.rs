@@ -1,20 +1,22 @@
-//! MIME decoding: structure, header fields, transfer encodings and character sets.
+//! MIME decoding: structure, header fields, transfer encodings, character sets and signed S/MIME.
 //!
 //! Malformed input is never an error: it is decoded as far as a mail client would decode it.
 
 pub mod charset;
 mod encoded_words;
-mod file_list;
 pub mod flowed;
 mod header;
 mod parameters;
+mod smime;
 mod structure;
+mod summary;
 mod transfer;
 
-pub use file_list::{FileList, ListedFile};
 pub use header::Header;
 pub use parameters::Parameters;
+pub use smime::{CmsType, SignedContentReader};
 pub use structure::Entity;
+pub use summary::{FileList, ListedFile, Summary};
 pub use transfer::{DecodingIndex, Encoding, TransferDecoder};
 
 /// The decoded Subject of a raw header block, or an empty string. Anything after the first empty line is ignored.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use fairpost_mime::mime::CmsType;
 use fairpost_proto::armor;
 
 use crate::messages::mail::MAGIC;
@@ -9,8 +10,6 @@ use crate::messages::mail::MAGIC;
 /// How Outlook's `.msg` files begin, and all others in Microsoft's compound file format (MS-CFB §2.2).
 const COMPOUND_FILE_MAGIC: &[u8] = b"\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1";
 const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
-/// The content type of enveloped data in CMS (RFC 5652 §6.1), as an object identifier.
-const ENVELOPED_DATA: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x03";
 
 /// How the tags of proofs begin.
 const PROOF_TAG_PREFIXES: [&[u8]; 4] =
@@ -48,6 +47,10 @@ pub enum FileType {
     Encrypted,
     /// The opening of a mail's commitment.
     Opening,
+    /// A text in UTF-16 without a byte order mark.
+    UnmarkedUtf16,
+    /// A text whose lines end in CR alone.
+    CrLineEnds,
 }
 
 impl FileType {
@@ -66,10 +69,18 @@ impl FileType {
             return Some(Self::Opening);
         } else if PROOF_TAG_PREFIXES.iter().any(is_proof) {
             return Some(Self::Proof);
-        } else if head.get(..32).unwrap_or(head).windows(11).any(|bytes| bytes == ENVELOPED_DATA) {
+        } else if CmsType::of(head) == Some(CmsType::Encrypted) {
             return Some(Self::Encrypted);
         }
-        let text = armor::text(head.get(..1024).unwrap_or(head));
+        let head = head.get(..1024).unwrap_or(head);
+        if matches!(head, [b' '..=b'~', 0, b' '..=b'~', 0, ..] | [0, b' '..=b'~', 0, b' '..=b'~', ..]) {
+            return Some(Self::UnmarkedUtf16);
+        } else if head.iter().all(|byte| matches!(byte, b'\t' | b'\r' | b' '..))
+            && head.split(|byte| *byte == b'\r').count() > 3
+        {
+            return Some(Self::CrLineEnds);
+        }
+        let text = armor::text(head);
         let text = text.trim_start();
         if text.starts_with("Fairpost identity of ") {
             return Some(Self::Identity);
@@ -105,6 +116,10 @@ impl FileType {
             Self::Zip => "a zip archive: unpack it, and give what was in it",
             Self::Opening => "the opening of a mail",
             Self::Pdf => "a PDF document",
+            Self::UnmarkedUtf16 => {
+                "a text in UTF-16 without a byte order mark: save it as UTF-8, and give that"
+            }
+            Self::CrLineEnds => "a text whose lines end in CR alone: save it with LF or CRLF, and give that",
             Self::Encrypted => {
                 "an encrypted mail: open it in your mail program, save the attachment from there, and give that"
             }
@@ -116,7 +131,12 @@ impl FileType {
         matches!(self, Self::OutlookMail | Self::Zip | Self::Pdf | Self::Encrypted)
     }
 
-    /// The type of an attachment, if it is an opaque container that might hold what is searched for.
+    /// Whether this is a text that must be saved in another form first.
+    pub(crate) const fn is_unreadable_text(&self) -> bool {
+        matches!(self, Self::UnmarkedUtf16 | Self::CrLineEnds)
+    }
+
+    /// The type of an attachment, if it can't be searched but might hold what is searched for.
     pub(crate) fn of_opaque_attachment(
         media_type: Option<&str>,
         name: Option<&str>,
@@ -134,7 +154,7 @@ impl FileType {
             Self::Zip if is_labelled_as(".zip", &["application/zip", "application/x-zip-compressed"]) => {
                 Some(Self::Zip)
             }
-            Self::Encrypted => Some(Self::Encrypted),
+            kind @ (Self::Encrypted | Self::UnmarkedUtf16 | Self::CrLineEnds) => Some(kind),
             _ => None,
         }
     }
