@@ -6,6 +6,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use encoding_rs::UTF_8;
 use zeroize::Zeroizing;
 
 /// The label of a trust file.
@@ -58,6 +59,18 @@ pub enum Error {
         /// What is wrong.
         problem: String,
     },
+    /// The text has NUL bytes.
+    #[error("the file is UTF-16 without a byte order mark, or no text at all: save it as UTF-8")]
+    UnmarkedUtf16,
+    /// The text is in another encoding.
+    #[error("line {line} is not UTF-8: save the file as UTF-8")]
+    NotUtf8 {
+        /// The number of the first such line.
+        line: usize,
+    },
+    /// A line ends with CR alone.
+    #[error("a line ends with CR alone: save the file with LF or CRLF line endings")]
+    BareCr,
 }
 
 /// Encodes `bytes` as a PEM block with this label.
@@ -84,6 +97,9 @@ pub fn decode(label: &'static str, text: &str) -> Result<Vec<u8>, Error> {
             Ok(bytes) => return Ok(bytes),
             Err(error) => first_error = first_error.or(Some(error)),
         }
+    }
+    if first_error.is_none() && text.contains("B\0E\0G\0I\0N") {
+        return Err(Error::UnmarkedUtf16);
     }
     Err(first_error.unwrap_or_else(|| {
         let other_begin_line = text.lines().find(|line| line.contains("-----BEGIN "));
@@ -213,18 +229,30 @@ fn strip_prefix_ignore_case<'t>(text: &'t str, word: &str) -> Option<&'t str> {
     start.eq_ignore_ascii_case(word).then_some(rest)
 }
 
-/// Decodes text in UTF-8 or UTF-16, with or without a byte order mark, or in Latin-1. Line endings are converted to LF.
+/// Decodes UTF-8, or UTF-16 with a byte order mark, and converts CRLF to LF. Invalid bytes become U+FFFD, which suits a
+/// search for blocks; settings need [`checked_text`].
 pub fn text(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    decode_into(bytes, &mut text);
-    text
+    UTF_8.decode(bytes).0.replace("\r\n", "\n")
 }
 
-/// Like [`text`], for a secret: no copy of it is left in memory.
-pub fn secret_text(bytes: &[u8]) -> Zeroizing<String> {
-    let mut text = Zeroizing::new(String::new());
-    decode_into(bytes, &mut text);
-    text
+/// Like [`text`], but fails if that would change a setting. A comment after `#` may have any bytes.
+pub fn checked_text(bytes: &[u8]) -> Result<String, Error> {
+    let (text, _, has_invalid_bytes) = UTF_8.decode(bytes);
+    let text = text.replace("\r\n", "\n");
+    let is_damaged = |line: &str| {
+        let comment =
+            line.split_once('#').filter(|(before, _)| before.matches(['"', '\'']).count().is_multiple_of(2));
+        has_invalid_bytes && comment.map_or(line, |(before, _)| before).contains(char::REPLACEMENT_CHARACTER)
+    };
+    if text.contains('\0') {
+        Err(Error::UnmarkedUtf16)
+    } else if text.lines().any(|line| line.contains('\r')) {
+        Err(Error::BareCr)
+    } else if let Some(index) = text.lines().position(is_damaged) {
+        Err(Error::NotUtf8 { line: index + 1 })
+    } else {
+        Ok(text)
+    }
 }
 
 /// Rewrites the BEGIN and END lines of a secret text in the form that [`encode`] writes, repairing dashes, spaces and
@@ -243,30 +271,29 @@ pub fn with_plain_markers(text: &str) -> Zeroizing<String> {
     plain
 }
 
-/// Decodes `bytes` into the empty `text`. It allocates once, because growing would leave copies of a secret.
-fn decode_into(bytes: &[u8], text: &mut String) {
-    let decode_utf16 = |bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16, text: &mut String| {
-        text.reserve_exact(2 * bytes.len());
+/// Decodes a secret, and leaves no copy of it in memory. Keys are encrypted with what this returns for a passphrase
+/// file, so its results must never change: unlike [`text`], it also reads Latin-1, unmarked UTF-16 and bare CR.
+pub fn secret_text(bytes: &[u8]) -> Zeroizing<String> {
+    // Allocate once, because growing would leave copies.
+    let mut text = Zeroizing::new(String::with_capacity(2 * bytes.len()));
+    let utf16 = |bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16, text: &mut String| {
         let units = bytes.as_chunks::<2>().0.iter().map(|pair| to_code_unit(*pair));
-        let chars = char::decode_utf16(units).map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER));
-        append_lines(chars, text);
+        append_lines(char::decode_utf16(units).map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER)), text);
     };
     match bytes {
-        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes, text),
-        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes, text),
-        // Without a byte order mark, a NUL in every second byte indicates UTF-16.
-        [1..=255, 0, 1..=255, 0, ..] => decode_utf16(bytes, u16::from_le_bytes, text),
-        [0, 1..=255, 0, 1..=255, ..] => decode_utf16(bytes, u16::from_be_bytes, text),
+        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes, &mut text),
+        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes, &mut text),
+        [1..=255, 0, 1..=255, 0, ..] => utf16(bytes, u16::from_le_bytes, &mut text),
+        [0, 1..=255, 0, 1..=255, ..] => utf16(bytes, u16::from_be_bytes, &mut text),
         _ => {
-            let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
-            let is_utf8 = core::str::from_utf8(bytes).is_ok();
-            text.reserve_exact(if is_utf8 { bytes.len() } else { 2 * bytes.len() });
-            let chars = bytes.utf8_chunks().flat_map(|chunk| {
-                chunk.valid().chars().chain(chunk.invalid().iter().copied().map(char::from))
-            });
-            append_lines(chars, text);
+            let chars =
+                bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes).utf8_chunks().flat_map(|chunk| {
+                    chunk.valid().chars().chain(chunk.invalid().iter().copied().map(char::from))
+                });
+            append_lines(chars, &mut text);
         }
     }
+    text
 }
 
 /// Appends `chars`, and converts line endings to LF: CR LF, CR, and CR CR LF, which results from converting twice.
@@ -315,24 +342,39 @@ mod tests {
         );
     }
 
+    fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    }
+
     #[test]
-    fn blocks_are_read_however_saved() {
-        let bytes: Vec<u8> = (0..=200).collect();
-        let text = encode(CARD, &bytes);
-        let utf16 =
-            |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
-        for saved in [
-            text.replace('\n', "\r").into_bytes(),
-            text.replace('\n', "\r\r\n").into_bytes(),
-            format!("\u{FEFF}{text}").into_bytes(),
-            [b"Gr\xFC\xDFe\n", text.as_bytes()].concat(),
-            utf16(&text, u16::to_le_bytes),
-            utf16(&text, u16::to_be_bytes),
-            utf16(&format!("\u{FEFF}Grüße 𝔊\r\n{text}"), u16::to_le_bytes),
-            utf16(&format!("\u{FEFF}{text}"), u16::to_be_bytes),
-        ] {
-            assert_eq!(decode(CARD, &super::text(&saved)).as_ref(), Ok(&bytes), "{:?}", saved.get(..20));
-            assert_eq!(*secret_text(&saved), super::text(&saved));
+    fn a_byte_order_mark_and_crlf_make_no_difference() {
+        let clean = "name = 'Grüße 𝔊'\ndays = 9\n";
+        let marked = format!("\u{FEFF}{}", clean.replace('\n', "\r\n"));
+        let (little, big) = (utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes));
+        for saved in [clean.as_bytes(), marked.as_bytes(), little.as_slice(), big.as_slice()] {
+            assert_eq!(text(saved), clean);
+            assert_eq!(checked_text(saved).unwrap(), clean);
+            assert_eq!(secret_text(saved).as_str(), clean);
+        }
+    }
+
+    #[test]
+    fn another_encoding_is_named() {
+        assert!(checked_text(b"# F\xFCr Anna's\nname = 'a' # f\xFCr\n").is_ok());
+        assert_eq!(checked_text(b"days = 9\nname = '#1 B\xFCcher'\n"), Err(Error::NotUtf8 { line: 2 }));
+        assert_eq!(checked_text(b"# Settings\rdays = 9\r"), Err(Error::BareCr));
+        let card = encode(CARD, b"card");
+        assert!(decode(CARD, &text(&[b"Gr\xFC\xDFe\n", card.as_bytes()].concat())).is_ok());
+        for unmarked in [utf16(&card, u16::to_le_bytes), utf16(&card, u16::to_be_bytes)] {
+            assert_eq!(checked_text(&unmarked), Err(Error::UnmarkedUtf16));
+            assert_eq!(decode(CARD, &text(&unmarked)), Err(Error::UnmarkedUtf16));
+        }
+    }
+
+    #[test]
+    fn stored_passphrase_files_give_the_same_text() {
+        for saved in [&b"f\xFCr\r"[..], b"f\0\xFC\0r\0\n\0", b"\xFF\xFEf\0\xFC\0r\0\r\0\r\0\n\0\n"] {
+            assert_eq!(secret_text(saved).as_str(), "für\n", "{saved:?}");
         }
     }
 

@@ -49,7 +49,10 @@ impl ConfigFile {
                 );
                 Err(Error::Conflict { path, problem })
             }
-            Ok(_) => Ok(Self { path, text: armor::text(&bytes) }),
+            Ok(_) => match armor::checked_text(&bytes) {
+                Ok(text) => Ok(Self { path, text }),
+                Err(error) => Err(Error::Conflict { path, problem: error.to_string() }),
+            },
         }
     }
 

@@ -37,10 +37,6 @@ const WRONG_FILE_TYPES: [(&str, &str); 4] = [
 /// Reads the file, provided that only its owner has access to it.
 pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
     match secret_file::read(path) {
-        // Windows editors save "Unicode" as UTF-16. The file's mode has already been checked.
-        Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::InvalidData => {
-            Ok(armor::secret_text(&read_bytes(path)?))
-        }
         // The file may be a public one, such as a card. Then report its type, since its mode is fine.
         Err(error @ Error::Mode { .. }) => {
             let text = read_bytes(path).map(|bytes| armor::secret_text(&bytes));

@@ -302,12 +302,8 @@ fn read_directory(directory: &Path) -> anyhow::Result<BTreeMap<String, String>> 
         let Some(code) = name.strip_suffix(".ftl").filter(|code| !code.starts_with('.')) else { continue };
         ensure!(path.metadata()?.len() <= MAX_FILE_BYTES, "{name} has more than {MAX_FILE_BYTES} bytes");
         let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;
-        let has_utf16_bom = [b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| bytes.starts_with(*mark));
-        ensure!(
-            has_utf16_bom || std::str::from_utf8(&bytes).is_ok(),
-            "{name} is not UTF-8: save it as UTF-8"
-        );
-        files.insert(code.replace('_', "-"), armor::text(&bytes).replace("\r\n", "\n"));
+        let text = armor::checked_text(&bytes).with_context(|| name.clone())?;
+        files.insert(code.replace('_', "-"), text);
     }
     Ok(files)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderMap, Uri};
-use fairpost::armor;
+use encoding_rs::UTF_8;
 use fairpost::spool::Spool;
 use futures::StreamExt as _;
 use serde::de::DeserializeOwned;
@@ -17,8 +17,6 @@ use super::request_digest::RequestDigest;
 
 /// The media type of a request with JSON.
 pub(super) const JSON: &str = "application/json";
-/// The byte order marks of UTF-8 and UTF-16.
-const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 /// The size limit for a request that is not a mail.
 const MAX_NON_MAIL_BYTES: u64 = 64 * 1024;
 /// A client that sends nothing for this long is gone, and its upload is discarded.
@@ -110,15 +108,15 @@ pub(super) fn unsupported_media_type(headers: &HeaderMap, supported: &str) -> Pr
 pub(super) fn parse<T: DeserializeOwned>(mut json: impl Read) -> Result<T, Problem> {
     let mut bytes = Vec::new();
     json.read_to_end(&mut bytes).map_err(Problem::internal)?;
-    parse_bytes(bytes)
+    parse_bytes(&bytes)
 }
 
-pub(super) fn parse_bytes<T: DeserializeOwned>(mut bytes: Vec<u8>) -> Result<T, Problem> {
-    let has_byte_order_mark = BYTE_ORDER_MARKS.iter().any(|mark| bytes.starts_with(mark));
-    if has_byte_order_mark {
-        bytes = armor::text(&bytes).into_bytes();
+pub(super) fn parse_bytes<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
+    let (text, _, has_invalid_bytes) = UTF_8.decode(bytes);
+    if has_invalid_bytes {
+        return Err(Problem::new(Code::InvalidRequest, "The JSON is not UTF-8: send it as UTF-8."));
     }
-    let mut json = serde_json::Deserializer::from_slice(&bytes);
+    let mut json = serde_json::Deserializer::from_str(&text);
     let parsed = serde_path_to_error::deserialize(&mut json).map_err(field_problem)?;
     json.end().map_err(|error| parse_problem(&error))?;
     Ok(parsed)

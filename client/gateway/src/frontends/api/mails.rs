@@ -163,11 +163,12 @@ pub(super) async fn withdraw(
 
 /// A body that does not name `notify_recipient` is ignored, which released programs rely on.
 async fn withdrawal_notice(body: Body) -> Result<Option<String>, Problem> {
-    let text = fairpost::armor::text(&to_bytes(body, MAX_WITHDRAWAL_BYTES).await.unwrap_or_default());
-    if !text.contains("notify_recipient") {
+    let json = to_bytes(body, MAX_WITHDRAWAL_BYTES).await.unwrap_or_default();
+    // Without its NULs, UTF-16 has the name too.
+    if !String::from_utf8_lossy(&json).replace('\0', "").contains("notify_recipient") {
         return Ok(None);
     }
-    let Withdrawal { notify_recipient, reason } = super::body::parse(text.as_bytes())?;
+    let Withdrawal { notify_recipient, reason } = super::body::parse_bytes(&json)?;
     let reason = reason.unwrap_or_default();
     if reason.chars().count() > MAX_REASON_CHARS {
         return Err(Problem::invalid_field("reason", format!("The limit is {MAX_REASON_CHARS} characters.")));

@@ -128,10 +128,10 @@ pub(super) fn parse<T: DeserializeOwned>(
         utf8.shrink_to_fit();
         // This only checks the limits: the stored digests of such requests cover their attachments inline.
         large_json::split(utf8.as_slice(), large_json::CHUNK_BYTES)?;
-        return Ok((body::parse_bytes(utf8)?, DecodedAttachments::new()));
+        return Ok((body::parse_bytes(&utf8)?, DecodedAttachments::new()));
     }
     let (remaining_json, contents) = large_json::split(BufReader::new(json), large_json::CHUNK_BYTES)?;
-    Ok((body::parse_bytes(remaining_json)?, contents))
+    Ok((body::parse_bytes(&remaining_json)?, contents))
 }
 
 pub(super) fn read_form(

@@ -42,7 +42,8 @@ impl LocalRecipients {
         {
             return Ok(Arc::clone(&cached.addresses));
         }
-        let addresses = Arc::new(parse(&armor::text(&fs::read(&self.path)?)));
+        // The file may have passwords.
+        let addresses = Arc::new(parse(&armor::secret_text(&fs::read(&self.path)?)));
         *cache = Some(CachedFile { modified_at, length, addresses: Arc::clone(&addresses) });
         Ok(addresses)
     }

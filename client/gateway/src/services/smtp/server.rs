@@ -142,7 +142,10 @@ fn tls_connector(ca_file: Option<&Path>) -> anyhow::Result<TlsConnector> {
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
-    ensure!(!roots.is_empty(), "no CA certificate in PEM was found");
+    ensure!(
+        !roots.is_empty(),
+        "no CA certificate in PEM was found, as UTF-8 or as UTF-16 with a byte order mark"
+    );
     let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
     let config =
         config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();

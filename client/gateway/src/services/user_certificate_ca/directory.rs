@@ -188,7 +188,7 @@ fn read_hsm_settings(directory: &Path) -> anyhow::Result<Option<Pkcs11>> {
         "{HSM_SETTINGS_FILE} names a key in an HSM, but {} is still on this disk",
         key.display()
     );
-    let read = || anyhow::Ok(toml::from_str::<Pkcs11>(&armor::text(&fs::read(&path)?))?);
+    let read = || anyhow::Ok(toml::from_str::<Pkcs11>(&armor::checked_text(&fs::read(&path)?)?)?);
     let (settings, base) = (read().with_context(|| path.display().to_string())?, absolute(directory)?);
     Ok(Some(Pkcs11 {
         module: base.join(&settings.module),

@@ -116,11 +116,14 @@ async fn bad_requests_are_refused_with_reasons() {
 }
 
 #[tokio::test]
-async fn json_with_a_byte_order_mark_is_read() {
+async fn json_may_have_a_byte_order_mark_but_no_other_encoding() {
     let api = ApiGateway::new().await;
     let headers = [("content-type", "application/json")];
     let response = api.request(Method::POST, "/v1/mails", &headers, format!("\u{feff}{}", new_mail())).await;
     assert_eq!(response.status, 201, "{response:?}");
+    let latin1 =
+        api.request(Method::POST, "/v1/mails", &headers, b"{\"subject\": \"f\xfcr\"}".to_vec()).await;
+    assert!(latin1.text("detail").contains("not UTF-8"), "{latin1:?}");
 }
 
 #[tokio::test]
