@@ -31,6 +31,9 @@ pub enum Error {
         /// Its label.
         label: String,
     },
+    /// The text has no block, because it was altered.
+    #[error(transparent)]
+    Altered(armor::Error),
 }
 
 /// One block.
@@ -74,6 +77,9 @@ pub(crate) fn parse(text: &str) -> Result<(&str, Vec<Block>), Error> {
             .map_err(|_| Error::Base64 { label: printable_label(&label) })?;
         blocks.push(Block { label, bytes });
         rest = more;
+    }
+    if blocks.is_empty() {
+        armor::check_markers(text).map_err(Error::Altered)?;
     }
     Ok((preamble, blocks))
 }

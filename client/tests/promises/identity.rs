@@ -390,14 +390,16 @@ fn an_identity_opens_as_editors_save_it() {
         format!("\n \n{text}").into_bytes(),
         format!("Anna's, keep it safe:\n\n{text}").into_bytes(),
         format!("> {}", text.replace('\n', "\n> ")).into_bytes(),
-        text.replace(' ', "\u{a0}").into_bytes(),
-        text.replace("-----", "\u{2014}").into_bytes(),
-        text.replace("BEGIN", "Begin").replace("PRIVATE KEY", "Private Key").into_bytes(),
     ] {
         fs::write(&path, &file).unwrap();
         let read = Identity::load(&path).unwrap();
         assert_eq!((read.address(), read.key_id()), (anna.address(), anna.key_id()));
         assert_eq!(read.chain().unwrap().certificates(), anna.chain().unwrap().certificates());
+    }
+    for altered in [text.replace(' ', "\u{a0}"), text.replace("-----", "\u{2014}")] {
+        fs::write(&path, altered).unwrap();
+        let error = Identity::load(&path).err().unwrap().to_string();
+        assert!(error.contains("has altered"), "{error}");
     }
 }
 

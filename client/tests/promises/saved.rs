@@ -85,7 +85,6 @@ fn saved_forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
         ("with CR CR LF", text.replace('\n', "\r\r\n").into_bytes()),
         ("with a line above", format!("\u{FEFF}Ben's:\n\n{text}").into_bytes()),
         ("with an empty line between lines", text.replace('\n', "\n\n").into_bytes()),
-        ("with other letters in the marker", text.replace("BEGIN FAIRPOST", "Begin Fairpost").into_bytes()),
     ]
 }
 

@@ -1,8 +1,7 @@
 //! Text armour for files that people mail and paste: PEM (RFC 7468) with labels of our own.
 //!
-//! Saved files are often altered: Windows adds a byte order mark or converts to UTF-16, mail programs quote and indent,
-//! and word processors merge several hyphens into one long dash. None of that can change a block's content, so all of
-//! it is tolerated. The caller validates the decoded bytes.
+//! White space and a mail's quoting marks are skipped, since they can't change a block's content. An altered BEGIN line
+//! is reported, not repaired. The caller validates the decoded bytes.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -59,6 +58,9 @@ pub enum Error {
         /// What is wrong.
         problem: String,
     },
+    /// A BEGIN line has other dashes, spaces or letter case.
+    #[error("an editor or mail program has altered the -----BEGIN line: use the original file")]
+    AlteredMarker,
     /// The text has NUL bytes.
     #[error("the file is UTF-16 without a byte order mark, or no text at all: save it as UTF-8")]
     UnmarkedUtf16,
@@ -98,15 +100,30 @@ pub fn decode(label: &'static str, text: &str) -> Result<Vec<u8>, Error> {
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }
-    if first_error.is_none() && text.contains("B\0E\0G\0I\0N") {
-        return Err(Error::UnmarkedUtf16);
+    first_error.map_or_else(|| check_markers(text), Err)?;
+    let other_begin_line = text.lines().find(|line| line.contains("-----BEGIN "));
+    let found =
+        other_begin_line.map_or("no PEM block".to_owned(), crate::encoding::escaped_excerpt::printable);
+    Err(Error::Missing { expected: label, found })
+}
+
+/// Explains why a block was not found in `text`: fails if a BEGIN line is altered, or in UTF-16.
+pub fn check_markers(text: &str) -> Result<(), Error> {
+    let is_altered = |line: &str| {
+        let upper_case = Zeroizing::new(line.to_ascii_uppercase());
+        let is_marker = upper_case.contains("BEGIN")
+            && ["FAIRPOST", "KEY", "CERTIFICATE"].into_iter().any(|word| upper_case.contains(word))
+            && line.trim_end().ends_with(|char: char| matches!(char, '-' | '\u{2010}'..='\u{2015}'));
+        let label = line.split_once("-----BEGIN ").and_then(|(_, rest)| rest.split_once("-----"));
+        is_marker && label.is_none_or(|(label, _)| !label.is_ascii() || label.contains(char::is_lowercase))
+    };
+    if text.contains("B\0E\0G\0I\0N") {
+        Err(Error::UnmarkedUtf16)
+    } else if text.lines().any(is_altered) {
+        Err(Error::AlteredMarker)
+    } else {
+        Ok(())
     }
-    Err(first_error.unwrap_or_else(|| {
-        let other_begin_line = text.lines().find(|line| line.contains("-----BEGIN "));
-        let found =
-            other_begin_line.map_or("no PEM block".to_owned(), crate::encoding::escaped_excerpt::printable);
-        Error::Missing { expected: label, found }
-    }))
 }
 
 /// Decodes each block with this label in `text`, in order. An error in one block does not affect the others.
@@ -118,42 +135,30 @@ pub fn blocks(label: &'static str, text: &str) -> Result<Vec<Result<Vec<u8>, Err
     if text.len() > MAX_BYTES {
         return Err(Error::TooLarge { found: text.len() });
     }
-    let mut blocks = Vec::new();
-    let mut open_marker: Option<PemMarker> = None;
-    for marker in markers(text).filter(|marker| marker.label == label).map(Some).chain([None]) {
-        let end = marker.as_ref().filter(|marker| !marker.is_begin);
-        if let Some(begin) = open_marker.take() {
-            blocks.push(match end {
-                Some(end) => read_body(label, block_body(text, &begin, end)),
-                None => Err(Error::Unended { label }),
-            });
-        }
-        open_marker = marker.filter(|marker| marker.is_begin);
-    }
-    Ok(blocks)
+    let bodies = labelled_bodies(text).filter(|(found, _)| found == label);
+    Ok(bodies.map(|(_, body)| read_body(label, body.ok_or(Error::Unended { label })?)).collect())
 }
 
-/// Decodes every valid block in `text`, whatever its label. Labels are returned in upper case, with one space between
-/// words.
+/// Decodes every valid block in `text`, and returns it with its label.
 pub fn labelled(text: &str) -> Vec<(String, Vec<u8>)> {
-    let mut blocks = Vec::new();
-    let mut open_marker: Option<PemMarker> = None;
-    for marker in markers(text) {
-        if let Some(begin) = open_marker.take()
-            && !marker.is_begin
-            && begin.label == marker.label
-            && let Ok(bytes) = read_body("", block_body(text, &begin, &marker))
-        {
-            blocks.push((begin.label, bytes));
-        }
-        open_marker = Some(marker).filter(|marker| marker.is_begin);
-    }
-    blocks
+    labelled_bodies(text).filter_map(|(label, body)| Some((label, read_body("", body?).ok()?))).collect()
 }
 
-/// The text between two markers. It is empty if they overlap, by sharing their dashes.
-fn block_body<'t>(text: &'t str, begin: &PemMarker, end: &PemMarker) -> &'t str {
-    text.get(begin.end..end.start).unwrap_or_default()
+/// Each block's label, and its body if it has an END line.
+fn labelled_bodies(text: &str) -> impl Iterator<Item = (String, Option<&str>)> {
+    text.split("-----BEGIN").skip(1).filter_map(|block| {
+        let (label, rest) = split_label(block)?;
+        let body_and_end = rest
+            .split_once("-----END")
+            .filter(|(_, end)| split_label(end).is_some_and(|(end_label, _)| end_label == label));
+        Some((label, body_and_end.map(|(body, _)| body)))
+    })
+}
+
+/// Splits what follows BEGIN or END into the label and the rest. In an HTML mail, the label may have no-break spaces.
+fn split_label(text: &str) -> Option<(String, &str)> {
+    let (label, rest) = text.split_once("-----").filter(|(label, _)| label.len() < LINE_LENGTH)?;
+    Some((label.split_whitespace().collect::<Vec<_>>().join(" "), rest))
 }
 
 /// Decodes a PEM block's body. [`digits`] yields its base64 characters, without white space and quoting marks.
@@ -180,55 +185,6 @@ fn is_space(char: char) -> bool {
     char.is_whitespace() || matches!(char, '\u{AD}' | '\u{200B}'..='\u{200F}' | '\u{2060}' | '\u{FEFF}')
 }
 
-/// Whether `char` is a hyphen, or a dash that word processors substitute for hyphens.
-fn is_dash(char: char) -> bool {
-    matches!(char, '-' | '\u{2010}'..='\u{2015}' | '\u{2212}')
-}
-
-/// A block's BEGIN or END line, with its byte range in the text.
-struct PemMarker {
-    is_begin: bool,
-    label: String,
-    start: usize,
-    end: usize,
-}
-
-fn markers(text: &str) -> impl Iterator<Item = PemMarker> {
-    text.match_indices(['B', 'b', 'E', 'e']).filter_map(|(offset, _)| PemMarker::read(text, offset))
-}
-
-impl PemMarker {
-    /// Reads the marker whose word BEGIN or END starts at `offset`, if there is one.
-    fn read(text: &str, offset: usize) -> Option<Self> {
-        let (before, rest) = text.split_at_checked(offset)?;
-        let (is_begin, rest) = match strip_prefix_ignore_case(rest, "BEGIN") {
-            Some(rest) => (true, rest),
-            None => (false, strip_prefix_ignore_case(rest, "END")?),
-        };
-        let is_blank = |char: char| is_space(char) && !matches!(char, '\n' | '\r');
-        let label_length = rest.char_indices().take(LINE_LENGTH).find(|(_, char)| is_dash(*char))?.0;
-        let (label, rest) = rest.split_at_checked(label_length)?;
-        let after = rest.trim_start_matches(is_dash);
-        let before = before.trim_end_matches(is_blank);
-        let start = before.trim_end_matches(is_dash).len();
-        // A single hyphen may be part of a word, so require two bytes: several hyphens, or one long dash in UTF-8.
-        let is_marker =
-            before.len() - start > 1 && rest.len() - after.len() > 1 && label.starts_with(is_blank);
-        let words = || label.split(is_space).filter(|word| !word.is_empty()).map(str::to_ascii_uppercase);
-        is_marker.then(|| Self {
-            is_begin,
-            label: words().collect::<Vec<_>>().join(" "),
-            start,
-            end: text.len() - after.len(),
-        })
-    }
-}
-
-fn strip_prefix_ignore_case<'t>(text: &'t str, word: &str) -> Option<&'t str> {
-    let (start, rest) = text.split_at_checked(word.len())?;
-    start.eq_ignore_ascii_case(word).then_some(rest)
-}
-
 /// Decodes UTF-8, or UTF-16 with a byte order mark, and converts CRLF to LF. Invalid bytes become U+FFFD, which suits a
 /// search for blocks; settings need [`checked_text`].
 pub fn text(bytes: &[u8]) -> String {
@@ -253,22 +209,6 @@ pub fn checked_text(bytes: &[u8]) -> Result<String, Error> {
     } else {
         Ok(text)
     }
-}
-
-/// Rewrites the BEGIN and END lines of a secret text in the form that [`encode`] writes, repairing dashes, spaces and
-/// case, for parsers that accept no other form. No copy of the text is left in memory.
-pub fn with_plain_markers(text: &str) -> Zeroizing<String> {
-    // Allocate once, because growing would leave copies of the secret. No marker triples in length.
-    let mut plain = Zeroizing::new(String::with_capacity(3 * text.len()));
-    let mut written = 0;
-    for marker in markers(text) {
-        let word = if marker.is_begin { "BEGIN" } else { "END" };
-        plain.push_str(text.get(written..marker.start).unwrap_or_default());
-        plain.push_str(&format!("-----{word} {}-----", marker.label));
-        written = marker.end;
-    }
-    plain.push_str(text.get(written..).unwrap_or_default());
-    plain
 }
 
 /// Decodes a secret, and leaves no copy of it in memory. Keys are encrypted with what this returns for a passphrase
@@ -388,10 +328,8 @@ mod tests {
             text.replace('\n', "\u{A0}\n\u{200B}\t"),
             text.replace('\n', " "),
             text.replace('\n', "\n\n"),
-            text.replace("-----", "\u{2014}\u{2013}-"),
-            text.replace("-----", "\u{2014}"),
-            text.replace("FAIRPOST CARD", "Fairpost\u{A0}Card").replace("BEGIN", "Begin"),
-            text.replace("-----BEGIN", "My card: ----- BEGIN"),
+            text.replace(' ', "\u{A0}"),
+            text.replace("-----BEGIN", "My card: -----BEGIN"),
             text.replace('=', "=3D"),
         ] {
             assert_eq!(decode(CARD, &changed).as_ref(), Ok(&bytes), "{changed}");
@@ -412,16 +350,20 @@ mod tests {
 
     #[test]
     fn blocks_of_all_labels_come_in_their_order() {
-        let text =
-            [encode("FAIRPOST\u{A0}Card", b"one"), encode(CARD, b"x").replace('=', "*"), encode("X", b"")]
-                .concat();
+        let text = [encode(CARD, b"one"), encode(CARD, b"x").replace('=', "*"), encode("X", b"")].concat();
         assert_eq!(labelled(&text), [(CARD.to_owned(), b"one".to_vec()), ("X".to_owned(), Vec::new())]);
     }
 
     #[test]
-    fn prose_about_blocks_is_not_read_as_a_block() {
-        for text in ["Begin Fairpost Card", "- begin fairpost card -", "-----BEGIN FAIRPOST CARDS-----"] {
-            assert!(blocks(CARD, text).unwrap().is_empty(), "{text}");
+    fn an_altered_marker_is_named_but_prose_is_not() {
+        let card = encode(CARD, b"card");
+        for (plain, altered) in [("-----", "\u{2014}"), ("BEGIN", "Begin"), ("CARD", "Card"), ("-B", "- B")] {
+            assert_eq!(decode(CARD, &card.replace(plain, altered)), Err(Error::AlteredMarker), "{altered}");
+        }
+        for text in
+            ["Begin Fairpost Card", "--- Begin forwarded message ---", "-----BEGIN FAIRPOST CARDS-----"]
+        {
+            assert!(matches!(decode(CARD, text), Err(Error::Missing { .. })), "{text}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Parses an identity file, tolerating the changes that text editors make.
+//! Reads an identity file, and names the files that users mistake for one.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -42,7 +42,7 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
             let text = read_bytes(path).map(|bytes| armor::secret_text(&bytes));
             Err(text.ok().and_then(|text| wrong_file_type_error(path, &text)).unwrap_or(error))
         }
-        text => Ok(armor::with_plain_markers(&text?)),
+        text => text,
     }
 }
 
