@@ -26,6 +26,9 @@ mailing-table-guessed =
 mailing-table-unreadable =
     Diese Datei lässt sich nicht als Tabelle lesen. Öffnen Sie sie und speichern Sie sie ohne Kennwort als .xlsx
     oder .ods, oder kopieren Sie ihre Zellen und fügen Sie diese ein.
+mailing-table-no-text =
+    Diese Datei ist kein Text oder UTF-16 ohne Byte-Order-Mark. Speichern Sie sie als „CSV UTF-8“ und laden Sie sie
+    erneut.
 mailing-table-too-large =
     Diese Datei enthält mehr als { $size } Text. Öffnen Sie sie und fügen Sie nur die benötigten Zellen ein.
 mailing-table-empty = Diese Datei ist leer. Speichern Sie das Blatt mit den Empfängern und laden Sie dieses.

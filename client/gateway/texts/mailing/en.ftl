@@ -24,6 +24,8 @@ mailing-table-guessed = If accented letters look wrong, save the file as “CSV 
 mailing-table-unreadable =
     This file cannot be read as a table. Open it, and save it as .xlsx or .ods without a password, or copy and paste its
     cells.
+mailing-table-no-text =
+    This file is not text, or it is UTF-16 without a byte order mark. Save it as “CSV UTF-8” and load it again.
 mailing-table-too-large =
     This file has more than { $size } of text. Open it, and copy and paste only the cells that you need.
 mailing-table-empty = This file is empty. Save the sheet with the recipients, and load that.

@@ -25,6 +25,8 @@ mailing-table-guessed = Si los acentos se ven mal, guarde el archivo como «CSV 
 mailing-table-unreadable =
     Este archivo no se puede leer como tabla. Ábralo y guárdelo sin contraseña como .xlsx u .ods, o copie y pegue sus
     celdas.
+mailing-table-no-text =
+    Este archivo no es texto, o es UTF-16 sin marca de orden de bytes. Guárdelo como «CSV UTF-8» y cárguelo de nuevo.
 mailing-table-too-large =
     Este archivo tiene más de { $size } de texto. Ábralo, y copie y pegue solo las celdas necesarias.
 mailing-table-empty = Este archivo está vacío. Guarde la hoja con los destinatarios y cárguela.

@@ -26,6 +26,9 @@ mailing-table-guessed =
 mailing-table-unreadable =
     Ce fichier ne peut pas être lu comme tableau. Ouvrez-le et enregistrez-le sans mot de passe en .xlsx ou .ods, ou
     copiez et collez ses cellules.
+mailing-table-no-text =
+    Ce fichier n'est pas du texte, ou il est en UTF-16 sans indicateur d'ordre des octets. Enregistrez-le au format
+    « CSV UTF-8 » et chargez-le à nouveau.
 mailing-table-too-large =
     Ce fichier contient plus de { $size } de texte. Ouvrez-le, puis copiez et collez seulement les cellules utiles.
 mailing-table-empty = Ce fichier est vide. Enregistrez la feuille des destinataires et chargez-la.

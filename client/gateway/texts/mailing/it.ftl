@@ -24,6 +24,9 @@ mailing-table-guessed = Se le lettere accentate appaiono errate, salvi il file c
 mailing-table-unreadable =
     Questo file non può essere letto come tabella. Lo apra e lo salvi senza password come .xlsx o .ods, oppure copi e
     incolli le celle.
+mailing-table-no-text =
+    Questo file non è testo, oppure è UTF-16 senza indicatore dell'ordine dei byte. Lo salvi come «CSV UTF-8» e lo
+    carichi di nuovo.
 mailing-table-too-large =
     Questo file contiene più di { $size } di testo. Lo apra, poi copi e incolli solo le celle necessarie.
 mailing-table-empty = Questo file è vuoto. Salvi il foglio con i destinatari e lo carichi.

@@ -1,7 +1,8 @@
 //! Loads a workbook, or a CSV or TSV file, into the table's field, as if its text had been pasted
 //! (`tests::mailing::table_file`).
 
-use fairpost_mime::mime::charset;
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
+use encoding_rs::UTF_8;
 use maud::{Markup, html};
 use multer::Field;
 use tokio::sync::Mutex;
@@ -25,13 +26,6 @@ const WORKBOOK_EXTENSIONS: [&str; 11] =
     ["xlsx", "xls", "xlsm", "xlsb", "xlt", "xltx", "xltm", "ods", "ots", "fods", "numbers"];
 /// Documents that are text, but no table.
 const MARKUP_PREFIXES: [&str; 5] = ["%pdf", "<?xml", "<!doctype", "<html", "{\\rtf"];
-/// The encodings of Excel's three kinds of CSV in Western Europe. The detector for mails knows only the first.
-const WESTERN_ENCODINGS: [&str; 3] = ["windows-1252", "macintosh", "ibm850"];
-const WESTERN_LETTERS: &str = "àáâäçèéêëìíîïñòóôöœšùúûüžß’\u{a0}";
-const WESTERN_CAPITALS: &str = "ÀÁÂÄÇÈÉÊËÍÎÑÓÔÖŒŠÚÜŽ";
-const WESTERN_SIGNS: &str = "€£§°ºª²«»„“”‘–—…©®™±·•";
-/// Other encodings have letters in their places, so these count only in a number or a unit, or on their own.
-const NUMERIC_SIGNS: &str = "¼½¾¹³×÷‰¢¥";
 
 /// Files are read one at a time, since a workbook within the limits can need over 100 MB.
 static READING: Mutex<()> = Mutex::const_new(());
@@ -65,6 +59,7 @@ pub(in crate::frontends::portal) async fn receive(
         || user.translate_with("mailing-table-too-large", "size", user.format_size(MAX_TEXT_BYTES as u64));
     let describe = |refusal| match refusal {
         Refusal::Unreadable => user.translate("mailing-table-unreadable"),
+        Refusal::NoText => user.translate("mailing-table-no-text"),
         Refusal::TooLarge => {
             let [size, unpacked] = [workbook::MAX_FILE_BYTES, workbook::MAX_UNPACKED_BYTES]
                 .map(|bytes| user.format_size(bytes as u64));
@@ -94,7 +89,8 @@ pub(in crate::frontends::portal) async fn receive(
         let _permit = permit;
         match is_zip {
             true => workbook::read(&bytes).map(|text| (text, false)),
-            false => decode(&bytes).filter(|_| !has_workbook_name).ok_or(Refusal::Unreadable),
+            false if has_workbook_name => Err(Refusal::Unreadable),
+            false => decode(&bytes),
         }
     };
     let (text, is_encoding_guessed) = match spawn_blocking(read).await? {
@@ -114,40 +110,21 @@ pub(in crate::frontends::portal) async fn receive(
     Ok(None)
 }
 
-/// The text with CR LF line ends, and whether its encoding is a guess. `None` for a binary or markup file.
-pub(super) fn decode(bytes: &[u8]) -> Option<(String, bool)> {
-    let unicode_encoding = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => Some("utf-16le"),
-        [0xfe, 0xff, ..] | [0, ..] => Some("utf-16be"),
-        _ => str::from_utf8(bytes).ok().map(|_| "utf-8"),
-    };
-    let western_encodings = WESTERN_ENCODINGS.into_iter().filter(|_| unicode_encoding.is_none());
-    let western_text =
-        western_encodings.map(|label| charset::decode(bytes, Some(label))).find(|text| is_western(text));
-    let text = western_text.unwrap_or_else(|| charset::decode(bytes, unicode_encoding));
+/// The text with CR LF line ends, and whether its encoding is a guess.
+pub(super) fn decode(bytes: &[u8]) -> Result<(String, bool), Refusal> {
+    let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
+    detector.feed(bytes, true);
+    // A byte order mark overrides the guess.
+    let (text, encoding, _) = detector.guess(None, Utf8Detection::Allow).decode(bytes);
     // DOS ends a file with Ctrl-Z, and some exports pad it.
     let text = text.trim_end_matches(['\u{1a}', '\0']);
     let start = format!("{:.10}", text.trim_start()).to_ascii_lowercase();
-    let is_table = !text.contains('\0') && !MARKUP_PREFIXES.iter().any(|prefix| start.starts_with(prefix));
-    is_table.then(|| (text.replace("\r\n", "\n").replace(['\r', '\n'], "\r\n"), unicode_encoding.is_none()))
-}
-
-/// Whether this is plausible Western European text. A wrong encoding gives rare letters, runs of accents, or capitals
-/// and signs inside words.
-fn is_western(text: &str) -> bool {
-    let before = " ".chars().chain(text.chars());
-    let after = text.chars().skip(1).chain([' ']);
-    text.chars().zip(before.zip(after)).filter(|(letter, _)| !letter.is_ascii()).all(
-        |(letter, (before, after))| {
-            let is_inside_word = before.is_alphabetic() && after.is_lowercase();
-            let is_outside_words =
-                before.is_ascii_digit() || !before.is_alphabetic() && !after.is_alphabetic();
-            let is_in_run = [before, after].iter().all(|other| other.is_alphabetic() && !other.is_ascii());
-            WESTERN_LETTERS.contains(letter) && !is_in_run
-                || WESTERN_CAPITALS.contains(letter) && !is_inside_word && !before.is_lowercase()
-                || WESTERN_SIGNS.contains(letter) && !is_inside_word
-                || NUMERIC_SIGNS.contains(letter) && is_outside_words
-                || matches!((before, letter, after), ('m', '³', _) | (_, 'µ', 'm' | 'g')) && !is_inside_word
-        },
-    )
+    if MARKUP_PREFIXES.iter().any(|prefix| start.starts_with(prefix)) {
+        return Err(Refusal::Unreadable);
+    }
+    if text.contains('\0') {
+        return Err(Refusal::NoText);
+    }
+    // The output encoding of UTF-16 is UTF-8.
+    Ok((text.replace("\r\n", "\n").replace(['\r', '\n'], "\r\n"), encoding.output_encoding() != UTF_8))
 }

@@ -31,6 +31,8 @@ const MAX_EXACT_NUMBER: f64 = 1e15;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
     Unreadable,
+    /// Binary, or UTF-16 without a byte order mark.
+    NoText,
     TooLarge,
     /// The names of the sheets that have addresses.
     SeveralSheets(Vec<String>),
