@@ -17,13 +17,13 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::{eventually, with_timeout};
+use crate::{eventually, http, with_timeout};
 
 /// A browser with one tab and a temporary profile. Dropping it closes the browser and deletes the profile.
 pub struct Browser {
@@ -91,45 +91,29 @@ impl Browser {
             "goog:loggingPrefs": {"browser": "ALL"},
         }}});
         let mut browser = Self { driver, address, session: String::new(), profile };
-        let session = browser.call("POST", "/session", &capabilities).await;
+        let session = browser.call("/session", &capabilities).await;
         browser.session = session["sessionId"].as_str().unwrap().to_owned();
         browser
     }
 
     /// Sends chromedriver a request, and returns the response's `value`. Panics on an error response.
-    async fn call(&self, method: &str, path: &str, body: &Value) -> Value {
-        let response = self.try_call(method, path, body).await;
-        response.unwrap_or_else(|value| panic!("{method} {path}: {value}"))
+    async fn call(&self, path: &str, body: &Value) -> Value {
+        self.try_call(path, body).await.unwrap_or_else(|value| panic!("{path}: {value}"))
     }
 
     /// Like [`Self::call`], but returns an error response.
-    async fn try_call(&self, method: &str, path: &str, body: &Value) -> Result<Value, Value> {
-        let body = if method == "GET" { String::new() } else { body.to_string() };
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-            self.address,
-            body.len()
-        );
-        let round_trip = async {
-            let mut stream = TcpStream::connect(self.address).await?;
-            stream.write_all(request.as_bytes()).await?;
-            let mut response = Vec::new();
-            // chromedriver may leave the connection open, so Content-Length tells where the response ends.
-            while !is_complete_response(&response) && stream.read_buf(&mut response).await? > 0 {}
-            std::io::Result::Ok(response)
-        };
-        let response = with_timeout(&format!("chromedriver's response to {method} {path}"), round_trip)
-            .await
-            .unwrap()
-            .unwrap();
-        let text = String::from_utf8(response).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        let value: Value = serde_json::from_str(body).unwrap();
-        if head.starts_with("HTTP/1.1 200") { Ok(value["value"].clone()) } else { Err(value) }
+    async fn try_call(&self, path: &str, body: &Value) -> Result<Value, Value> {
+        let request = http::request(Method::POST, self.address, path).unwrap();
+        let response = request.header("content-type", "application/json").body(body.to_string()).send();
+        let response =
+            with_timeout(&format!("chromedriver's response to {path}"), response).await.unwrap().unwrap();
+        let is_success = response.status().is_success();
+        let value: Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
+        if is_success { Ok(value["value"].clone()) } else { Err(value) }
     }
 
     async fn session_command(&self, path: &str, body: Value) -> Value {
-        self.call("POST", &format!("/session/{}{path}", self.session), &body).await
+        self.call(&format!("/session/{}{path}", self.session), &body).await
     }
 
     /// Sends a Chrome DevTools Protocol command.
@@ -168,7 +152,7 @@ impl Browser {
         let document = self.devtools("DOM.getDocument", json!({"depth": 0})).await;
         let command = json!({"cmd": "DOM.getOuterHTML", "params": {"nodeId": document["root"]["nodeId"]}});
         let path = format!("/session/{}/goog/cdp/execute", self.session);
-        let html = self.try_call("POST", &path, &command).await.ok()?;
+        let html = self.try_call(&path, &command).await.ok()?;
         Some(html["outerHTML"].as_str()?.to_owned())
     }
 
@@ -198,19 +182,8 @@ impl Browser {
     }
 }
 
-fn is_complete_response(response: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(response);
-    let Some((head, _)) = text.split_once("\r\n\r\n") else { return false };
-    let length = head.lines().find_map(|line| {
-        line.to_ascii_lowercase().strip_prefix("content-length:")?.trim().parse::<usize>().ok()
-    });
-    let body =
-        response.windows(4).position(|four| four == b"\r\n\r\n").map_or(0, |end| response.len() - end - 4);
-    length.is_some_and(|length| body >= length)
-}
-
 impl Drop for Browser {
-    /// Closes the browser, also after a failed test.
+    /// Closes the browser, also after a failed test. The request is written by hand, because `drop` can't await.
     fn drop(&mut self) {
         let request = format!(
             "DELETE /session/{} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n",

@@ -22,8 +22,6 @@ use fairpost_node::config::{Config, Limits};
 use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::trust::Trust;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -357,17 +355,7 @@ impl Cluster {
     pub async fn metrics(&self, index: usize) -> anyhow::Result<String> {
         let config = Config::load(&self.nodes.get(index).context("no such node")?.config)?;
         let address = config.metrics_listen.context("no metrics")?;
-        let scrape = async {
-            let mut stream = TcpStream::connect(address).await?;
-            let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-            stream.write_all(request).await?;
-            let mut text = String::new();
-            stream.read_to_string(&mut text).await?;
-            std::io::Result::Ok(text)
-        };
-        let text = with_timeout(&format!("node {index}'s metrics"), scrape).await??;
-        ensure!(text.starts_with("HTTP/1.1 200"), "{text}");
-        Ok(text)
+        Ok(with_timeout(&format!("node {index}'s metrics"), crate::http::get(address, "/metrics")).await??)
     }
 
     /// Returns the total number of round-change statements that the nodes have issued. On a slow disk, votes may take

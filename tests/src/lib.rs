@@ -14,6 +14,7 @@ pub mod dealer;
 pub mod fault_injection;
 mod fill;
 pub mod history;
+pub mod http;
 pub mod invariants;
 mod memory_usage;
 mod people;

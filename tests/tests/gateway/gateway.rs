@@ -9,9 +9,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fairpost_tests::release::Release;
-use fairpost_tests::{CommandOutput, eventually};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use fairpost_tests::{CommandOutput, eventually, http};
 
 /// How many lines of its log are printed when a test fails.
 const LOG_TAIL_LINES: usize = 80;
@@ -155,12 +153,7 @@ impl Gateway {
 
     /// Scrapes its metrics. Returns `None` while it does not serve them.
     pub(crate) async fn metrics(&self) -> Option<String> {
-        let mut stream = TcpStream::connect(self.metrics).await.ok()?;
-        let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-        stream.write_all(request).await.ok()?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text).await.ok()?;
-        Some(text)
+        http::get(self.metrics, "/metrics").await.ok()
     }
 }
 

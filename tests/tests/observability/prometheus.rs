@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 pub(super) use fairpost_fixtures::files::root;
-use fairpost_tests::{eventually, with_timeout};
+use fairpost_tests::{eventually, http, with_timeout};
+use reqwest::Method;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 /// Returns the path of a program that `tools/setup test` has unpacked, or else of an installed one.
 fn program(name: &str) -> PathBuf {
@@ -23,10 +22,6 @@ fn program(name: &str) -> PathBuf {
     let installed =
         std::env::split_paths(&installed).map(|directory| directory.join(name)).find(|file| file.is_file());
     installed.unwrap_or_else(|| panic!("{} is missing: run `tools/setup test`", unpacked.display()))
-}
-
-fn percent_encode(text: &str) -> String {
-    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
 
 /// Runs promtool, and returns its output.
@@ -88,27 +83,18 @@ impl Prometheus {
                 let log = std::fs::read_to_string(prometheus.directory.path().join("log"));
                 panic!("Prometheus ended with {status}: {}", log.unwrap_or_default());
             }
-            prometheus.get("/-/ready").await.ok().filter(|text| text.starts_with("HTTP/1.0 200")).map(drop)
+            http::get(address, "/-/ready").await.ok().map(drop)
         });
         ready.await.unwrap();
         prometheus
     }
 
-    async fn get(&self, path: &str) -> std::io::Result<String> {
-        let request = async {
-            let mut stream = TcpStream::connect(self.address).await?;
-            stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
-            let mut text = String::new();
-            stream.read_to_string(&mut text).await?;
-            Ok(text)
-        };
-        with_timeout("Prometheus's response", request).await.unwrap()
-    }
-
-    async fn api(&self, path: &str) -> Result<Value, String> {
-        let text = self.get(path).await.map_err(|error| error.to_string())?;
-        let (_, body) = text.split_once("\r\n\r\n").ok_or("no body")?;
-        let response: Value = serde_json::from_str(body).map_err(|error| format!("{error}: {text}"))?;
+    async fn api(&self, path: &str, query: &[(&str, &str)]) -> Result<Value, String> {
+        let request =
+            async { http::request(Method::GET, self.address, path)?.query(query).send().await?.text().await };
+        let text = with_timeout("Prometheus's response", request).await.unwrap();
+        let text = text.map_err(|error| error.to_string())?;
+        let response: Value = serde_json::from_str(&text).map_err(|error| format!("{error}: {text}"))?;
         if response["status"] == "success" {
             Ok(response["data"].clone())
         } else {
@@ -118,7 +104,7 @@ impl Prometheus {
 
     /// Runs an instant query, and returns one value per series.
     pub(super) async fn values(&self, expression: &str) -> Result<Vec<f64>, String> {
-        let data = self.api(&format!("/api/v1/query?query={}", percent_encode(expression))).await?;
+        let data = self.api("/api/v1/query", &[("query", expression)]).await?;
         let value = |sample: &Value| sample[1].as_str().unwrap().parse().unwrap();
         let result = &data["result"];
         // A scalar counts as one series.
@@ -135,12 +121,12 @@ impl Prometheus {
 
     /// Returns the values of the `job` label among the series that match this selector.
     pub(super) async fn jobs(&self, series: &str) -> Value {
-        self.api(&format!("/api/v1/label/job/values?match[]={}", percent_encode(series))).await.unwrap()
+        self.api("/api/v1/label/job/values", &[("match[]", series)]).await.unwrap()
     }
 
     /// Returns all alerting rules that Prometheus has loaded.
     pub(super) async fn alerts(&self) -> Vec<Value> {
-        let data = self.api("/api/v1/rules").await.unwrap();
+        let data = self.api("/api/v1/rules", &[]).await.unwrap();
         let groups = data["groups"].as_array().unwrap().clone();
         let rules = groups.iter().flat_map(|group| group["rules"].as_array().unwrap().clone());
         rules.filter(|rule| rule["type"] == "alerting").collect()
