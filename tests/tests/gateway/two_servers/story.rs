@@ -1,12 +1,10 @@
 //! Tests that the certificate lists what happened between the provider's Postfix and the recipient's.
 
-use std::process::Stdio;
-
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use fairpost_tests::browser::{Browser, Scripts};
 use fairpost_tests::postfix::MailServer;
-use fairpost_tests::{Cluster, Settings, run, with_timeout};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use fairpost_tests::{Cluster, Settings, eventually, run};
 use tokio::process::Command;
 
 use super::{ANNA, BEN, start_resolver, wait_for_mail, without_gateway};
@@ -72,24 +70,17 @@ async fn too_large_and_accepted(provider: &TestProvider, remote: &MailServer) {
     assert_eq!(sealed.terms().recipient.address.as_str(), BEN);
     provider.postfix.wait_for_empty_queues().await.unwrap();
 
-    let mut chromium = Command::new("python3");
-    chromium.args(["-c", include_str!("chromium.py"), &link]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut chromium = chromium.kill_on_drop(true).spawn().unwrap();
-    let (mut scripts, mut pages) =
-        (chromium.stdin.take().unwrap(), BufReader::new(chromium.stdout.take().unwrap()).lines());
-    let mut page_after = async move |script: &str| {
-        scripts.write_all(script.as_bytes()).await.unwrap();
-        with_timeout("the next page from Chromium", pages.next_line()).await.unwrap().unwrap().unwrap()
-    };
-    assert!(page_after("").await.contains(ANNA));
-    page_after("document.querySelector('form[action*=code] button').click()\n").await;
+    let browser = Browser::start(Scripts::On).await;
+    browser.navigate(&link).await;
+    browser.wait_for_text(&[ANNA]).await;
+    browser.run_script("document.querySelector('form[action*=code] button').click()").await;
     let code = wait_for_mail(remote, BEN, "no-reply@").await;
     let code = code.split_whitespace().find(|word| word.len() == 6 && word.parse::<u32>().is_ok()).unwrap();
-    let page =
-        page_after(&format!("code.value = '{code}'; code.form.querySelector('button').click()\n")).await;
-    assert!(page.contains("The lease ends.") && page.contains("lease.pdf"), "{page}");
-    drop(page_after);
-    with_timeout("Chromium's exit", chromium.wait()).await.unwrap().unwrap();
+    let has_field = async || browser.html().await?.contains(r#"id="code""#).then_some(());
+    eventually("the field for the code", has_field).await.unwrap();
+    browser.run_script(&format!("code.value = '{code}'; code.form.querySelector('button').click()")).await;
+    browser.wait_for_text(&["The lease ends.", "lease.pdf"]).await;
+    drop(browser);
 
     let text = certificate_text(
         provider,
