@@ -7,7 +7,6 @@ mailing-none = Noch keine Serienbriefe
 mailing-none-hint =
     Fügen Sie eine Tabelle mit Empfängern ein und für jeden eine Datei hinzu. Jede Zeile wird als eigenes Einschreiben
     gesendet.
-mailing-convert = Für jeden Empfänger eine andere Datei? In Serienbrief umwandeln
 mailing-text-hint =
     Alle erhalten denselben Betreff und dieselbe Nachricht und sehen sie erst nach der Annahme. Aus der Tabelle wird
     nichts eingesetzt.

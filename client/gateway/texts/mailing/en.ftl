@@ -6,7 +6,6 @@ mailing-draft = Mailing
 mailing-none = No mailings yet
 mailing-none-hint =
     Paste a table of recipients and add a file for each of them. Every row is sent as a certified mail of its own.
-mailing-convert = A different file for each recipient? Make this a mailing
 mailing-text-hint =
     Everybody gets the same subject and message, and sees them only after accepting. Nothing from the table is filled
     in.

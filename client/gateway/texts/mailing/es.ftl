@@ -7,7 +7,6 @@ mailing-none = Aún no hay envíos en serie
 mailing-none-hint =
     Pegue una tabla de destinatarios y añada un archivo para cada uno. Cada fila se envía como un correo certificado
     propio.
-mailing-convert = ¿Un archivo distinto para cada destinatario? Convertir en envío en serie
 mailing-text-hint =
     Todos reciben el mismo asunto y el mismo mensaje, y solo los ven tras aceptar. No se inserta ningún dato de la
     tabla.

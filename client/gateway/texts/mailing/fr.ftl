@@ -7,7 +7,6 @@ mailing-none = Aucun publipostage pour l'instant
 mailing-none-hint =
     Collez un tableau de destinataires et ajoutez un fichier pour chacun. Chaque ligne part comme un recommandé
     distinct.
-mailing-convert = Un fichier différent par destinataire ? Passer au publipostage
 mailing-text-hint =
     Tous reçoivent le même objet et le même message, visibles seulement après acceptation. Aucune donnée du tableau n'y
     est insérée.

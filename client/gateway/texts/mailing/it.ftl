@@ -6,7 +6,6 @@ mailing-draft = Invio in serie
 mailing-none = Ancora nessun invio in serie
 mailing-none-hint =
     Incolli una tabella di destinatari e aggiunga un file per ciascuno. Ogni riga parte come raccomandata a sé.
-mailing-convert = Un file diverso per ogni destinatario? Passa all'invio in serie
 mailing-text-hint =
     Tutti ricevono lo stesso oggetto e lo stesso messaggio, visibili solo dopo l'accettazione. Non viene inserito alcun
     dato della tabella.

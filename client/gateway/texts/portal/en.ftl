@@ -88,9 +88,6 @@ portal-drafts-kept = Only you can see your drafts. They are deleted 30 days afte
 portal-discard = Delete
 portal-discard-title = Delete this draft?
 portal-discard-meaning = Its text and its files are deleted. This cannot be undone.
-# The next two are unused. They stay so that providers' files that have them still load.
-portal-preview-invitation = 1. The recipient gets this invitation
-portal-preview-mail = 2. After accepting, the recipient sees your mail
 portal-your-letter = Your letter, which the recipient sees after accepting
 portal-your-invitation = The recipient gets this invitation first
 portal-replaces = This replaces the mail to { $recipient }

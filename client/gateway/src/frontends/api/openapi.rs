@@ -170,7 +170,9 @@ fn describe_large_files(document: &mut Value) {
         let content =
             document.pointer_mut(&format!("{responses}/200/content")).and_then(Value::as_object_mut);
         let content = content.map(|content| {
-            content.values_mut().for_each(|media| *media = json!({"schema": download_schema()}));
+            content
+                .values_mut()
+                .for_each(|media| *media = json!({"schema": {"type": "string", "format": "binary"}}));
             content.clone()
         });
         insert_at(
@@ -181,13 +183,6 @@ fn describe_large_files(document: &mut Value) {
         );
         insert_at(document, &responses, "416", json!({"description": "The `Range` begins past the end."}));
     }
-}
-
-/// The schema of a binary download. Client generators use its `type` and `format`. No response matches the array
-/// alternative: it stays only because the released API has it (`tests/released/*/http.txt`).
-fn download_schema() -> Value {
-    let legacy_schema = json!({"type": "array", "items": {"type": "integer"}, "deprecated": true});
-    json!({"type": "string", "format": "binary", "oneOf": [{"type": "string", "format": "binary"}, legacy_schema]})
 }
 
 /// A whole example for each request body.

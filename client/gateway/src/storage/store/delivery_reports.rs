@@ -38,14 +38,6 @@ pub(crate) struct NewReport<'r> {
     pub(crate) skips_notification: bool,
 }
 
-/// What is written together with a report, if that is new.
-#[derive(Default)]
-pub(super) struct ExtraWrites {
-    /// What older gateways, which fail on an unknown kind, read in its place.
-    pub(super) legacy_report: Option<DeliveryReport>,
-    pub(super) statements: Vec<Query<'static>>,
-}
-
 impl<'r> NewReport<'r> {
     pub(crate) fn new(report: DeliveryReport, dedup_key: &'r [u8]) -> Self {
         Self {
@@ -98,14 +90,15 @@ impl Store {
     /// Like `add_report`. One transaction adds the report to the timeline and the API's events, and queues the
     /// webhooks, the notification and the follow-up task.
     pub(crate) async fn store_report(&self, mail: &str, new_report: NewReport<'_>) -> Result<bool> {
-        self.store_report_with(mail, new_report, ExtraWrites::default()).await
+        self.store_report_with(mail, new_report, Vec::new()).await
     }
 
+    /// Like `store_report`, and runs `statements` in its transaction if the report is new.
     pub(super) async fn store_report_with(
         &self,
         mail: &str,
         new_report: NewReport<'_>,
-        ExtraWrites { legacy_report, statements }: ExtraWrites,
+        statements: Vec<Query<'static>>,
     ) -> Result<bool> {
         let NewReport { report, dedup_key, original_message, at, follow_up, skips_notification } = new_report;
         // Outages get no timeline entry, since the timeline reads them from their own table. They are exempt from the
@@ -114,9 +107,7 @@ impl Store {
         let mail = mail.to_owned();
         let id = report.id(Some(dedup_key));
         let (step, detail) = report.timeline_entry();
-        let content = self.encrypt_json(legacy_report.as_ref().unwrap_or(&report))?;
-        let entries =
-            [(!is_outage).then_some((step, detail)), legacy_report.map(|legacy| legacy.timeline_entry())];
+        let content = self.encrypt_json(&report)?;
         let original_message =
             original_message.map(|original_message| self.encrypt(original_message)).transpose()?;
         let change = self.database.transact(move |connection| {
@@ -139,7 +130,7 @@ impl Store {
                 for statement in statements {
                     statement.execute(&mut *connection).await?;
                 }
-                for (step, detail) in entries.into_iter().flatten() {
+                if !is_outage {
                     query(INSERT_ENTRY)
                         .bind(step.name())
                         .bind(millis(at))
@@ -221,7 +212,7 @@ impl Store {
 
     fn read_report(&self, row: &AnyRow) -> Result<DeliveryReport> {
         if row.try_get::<&str, _>("kind")? == TimelineEventKind::LinkDisabled.name() {
-            // The stored content is a substitute for older gateways, which don't know this kind.
+            // Releases up to 0.8.0 stored an outage as this kind's content.
             return Ok(DeliveryReport::Blocked(Obstacle::LinkDisabled, String::new()));
         }
         self.decrypt_json(&row.try_get::<Vec<u8>, _>("content")?)

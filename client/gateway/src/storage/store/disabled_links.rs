@@ -3,12 +3,12 @@
 
 use fairpost::Timestamp;
 
-use super::delivery_reports::{ExtraWrites, NewReport};
+use super::delivery_reports::NewReport;
 use super::retention::delivery_deletions;
 use super::staff_actions::{SUPPORT_ACTOR, StaffAction};
 use super::{Result, Store, millis};
 use crate::model::task::family;
-use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, Obstacle, Outage, OutageKind, Task};
+use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, Obstacle, OutageKind, Task};
 
 /// The SQL condition for the rows of `deliveries` whose mails can still be answered.
 pub(super) fn is_answerable_sql() -> String {
@@ -30,19 +30,12 @@ impl Store {
         statements.push(("UPDATE mails SET link_disabled = 1 WHERE id = $1", id()));
         statements
             .extend(obsolete_tasks.iter().map(|task| ("DELETE FROM tasks WHERE name = $1", task.name())));
-        // Delete the retries too, since a gateway of 0.5.0 would still run them.
         statements.push(("DELETE FROM tasks WHERE name LIKE $1", family::RETRY.pattern(&mail.id)));
-        // Version 0.5.0 knows no disabled links. Of its reports, only an outage implies no attempt by the recipient.
-        let reason = "the provider disabled the recipient's link".to_owned();
-        let outage = Outage { began: now, ended: mail.expires, reason };
-        let extra_writes = ExtraWrites {
-            legacy_report: Some(DeliveryReport::Blocked(Obstacle::Outage, outage.detail())),
-            statements: statements.into_iter().map(|(text, key)| sqlx::query(text).bind(key)).collect(),
-        };
+        let statements = statements.into_iter().map(|(text, key)| sqlx::query(text).bind(key)).collect();
         let report = NewReport::new(DeliveryReport::Blocked(Obstacle::LinkDisabled, String::new()), &[]);
         // Queue a poll for the verdict (`Follow`): a mail whose invitation has not left has none yet.
         let report = NewReport { at: now, follow_up: Some((Task::Follow { mail: id() }, now)), ..report };
-        self.store_report_with(&mail.id, report, extra_writes).await.map(drop)
+        self.store_report_with(&mail.id, report, statements).await.map(drop)
     }
 
     /// Deletes the records of link disablings and withdrawals that the provider repeated after a restore, when the mail

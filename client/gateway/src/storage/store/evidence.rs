@@ -119,7 +119,7 @@ impl Store {
         for row in self.database.fetch_all(query).await? {
             let (name, detail): (&str, &str) = (row.try_get("step")?, row.try_get("detail")?);
             let step = match TimelineEventKind::ALL.into_iter().find(|step| step.name() == name) {
-                // Such an entry is only a substitute for gateways of 0.5.0: see `disabled_links.rs`.
+                // Releases up to 0.8.0 stored such an entry beside each disabled link.
                 Some(TimelineEventKind::Outage) => None,
                 Some(step) => Some((step, detail)),
                 None => (name == StaffAction::Withdraw.step() && detail == SUPPORT_ACTOR)

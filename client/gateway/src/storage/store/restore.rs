@@ -125,7 +125,7 @@ async fn mark_pending_work_uncertain(connection: &mut AnyConnection) -> Result<(
             RETRY.mails_sql(),
             RESEND.mails_sql()
         ),
-        // Queue the invitations again, under a task name that gateways of 0.5.0 ignore.
+        // Queue the invitations again.
         format!(
             "INSERT INTO tasks (name, due, tries) SELECT CASE WHEN {is_retry} THEN {} ELSE {} END, {now}, 0 \
              FROM tasks WHERE {is_first_delivery} OR {is_retry} ON CONFLICT DO NOTHING",

@@ -39,7 +39,7 @@ const MIGRATIONS: [&str; 22] = [
 /// The schema version that this program uses.
 pub const CURRENT: usize = MIGRATIONS.len();
 /// The current schema, and that of the oldest program that may use it.
-const COMPATIBILITY: (usize, usize) = (22, 17);
+const COMPATIBILITY: (usize, usize) = (22, 20);
 const _: () = assert!(COMPATIBILITY.0 == CURRENT, "say which programs may use the new schema");
 /// How often a migration asks for its locks while gateways run.
 const MAX_LOCK_ATTEMPTS: u32 = 60;
