@@ -15,7 +15,6 @@ mod layout;
 mod notify;
 mod page;
 mod pages;
-mod released_links;
 mod shell_integration;
 
 use std::path::{Path, PathBuf};

@@ -186,7 +186,7 @@ fn every_link_between_pages_leads_somewhere() {
 }
 
 /// The manual as the packages ship it.
-pub(crate) fn packaged_manual() -> tempfile::TempDir {
+fn packaged_manual() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let copied =
         std::process::Command::new(root().join("ops/packaging/package-docs")).arg(directory.path()).status();
