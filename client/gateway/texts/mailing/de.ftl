@@ -7,7 +7,6 @@ mailing-none = Noch keine Serienbriefe
 mailing-none-hint =
     Fügen Sie eine Tabelle mit Empfängern ein und für jeden eine Datei hinzu. Jede Zeile wird als eigenes Einschreiben
     gesendet.
-mailing-convert = Für jeden Empfänger eine andere Datei? In Serienbrief umwandeln
 mailing-text-hint =
     Alle erhalten denselben Betreff und dieselbe Nachricht und sehen sie erst nach der Annahme. Aus der Tabelle wird
     nichts eingesetzt.
@@ -26,6 +25,9 @@ mailing-table-guessed =
 mailing-table-unreadable =
     Diese Datei lässt sich nicht als Tabelle lesen. Öffnen Sie sie und speichern Sie sie ohne Kennwort als .xlsx
     oder .ods, oder kopieren Sie ihre Zellen und fügen Sie diese ein.
+mailing-table-no-text =
+    Diese Datei ist kein Text oder UTF-16 ohne Byte-Order-Mark. Speichern Sie sie als „CSV UTF-8“ und laden Sie sie
+    erneut.
 mailing-table-too-large =
     Diese Datei enthält mehr als { $size } Text. Öffnen Sie sie und fügen Sie nur die benötigten Zellen ein.
 mailing-table-empty = Diese Datei ist leer. Speichern Sie das Blatt mit den Empfängern und laden Sie dieses.

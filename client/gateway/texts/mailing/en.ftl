@@ -6,7 +6,6 @@ mailing-draft = Mailing
 mailing-none = No mailings yet
 mailing-none-hint =
     Paste a table of recipients and add a file for each of them. Every row is sent as a certified mail of its own.
-mailing-convert = A different file for each recipient? Make this a mailing
 mailing-text-hint =
     Everybody gets the same subject and message, and sees them only after accepting. Nothing from the table is filled
     in.
@@ -24,6 +23,8 @@ mailing-table-guessed = If accented letters look wrong, save the file as “CSV 
 mailing-table-unreadable =
     This file cannot be read as a table. Open it, and save it as .xlsx or .ods without a password, or copy and paste its
     cells.
+mailing-table-no-text =
+    This file is not text, or it is UTF-16 without a byte order mark. Save it as “CSV UTF-8” and load it again.
 mailing-table-too-large =
     This file has more than { $size } of text. Open it, and copy and paste only the cells that you need.
 mailing-table-empty = This file is empty. Save the sheet with the recipients, and load that.

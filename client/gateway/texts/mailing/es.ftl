@@ -7,7 +7,6 @@ mailing-none = Aún no hay envíos en serie
 mailing-none-hint =
     Pegue una tabla de destinatarios y añada un archivo para cada uno. Cada fila se envía como un correo certificado
     propio.
-mailing-convert = ¿Un archivo distinto para cada destinatario? Convertir en envío en serie
 mailing-text-hint =
     Todos reciben el mismo asunto y el mismo mensaje, y solo los ven tras aceptar. No se inserta ningún dato de la
     tabla.
@@ -25,6 +24,8 @@ mailing-table-guessed = Si los acentos se ven mal, guarde el archivo como «CSV 
 mailing-table-unreadable =
     Este archivo no se puede leer como tabla. Ábralo y guárdelo sin contraseña como .xlsx u .ods, o copie y pegue sus
     celdas.
+mailing-table-no-text =
+    Este archivo no es texto, o es UTF-16 sin marca de orden de bytes. Guárdelo como «CSV UTF-8» y cárguelo de nuevo.
 mailing-table-too-large =
     Este archivo tiene más de { $size } de texto. Ábralo, y copie y pegue solo las celdas necesarias.
 mailing-table-empty = Este archivo está vacío. Guarde la hoja con los destinatarios y cárguela.

@@ -6,7 +6,6 @@ mailing-draft = Invio in serie
 mailing-none = Ancora nessun invio in serie
 mailing-none-hint =
     Incolli una tabella di destinatari e aggiunga un file per ciascuno. Ogni riga parte come raccomandata a sé.
-mailing-convert = Un file diverso per ogni destinatario? Passa all'invio in serie
 mailing-text-hint =
     Tutti ricevono lo stesso oggetto e lo stesso messaggio, visibili solo dopo l'accettazione. Non viene inserito alcun
     dato della tabella.
@@ -24,6 +23,9 @@ mailing-table-guessed = Se le lettere accentate appaiono errate, salvi il file c
 mailing-table-unreadable =
     Questo file non può essere letto come tabella. Lo apra e lo salvi senza password come .xlsx o .ods, oppure copi e
     incolli le celle.
+mailing-table-no-text =
+    Questo file non è testo, oppure è UTF-16 senza indicatore dell'ordine dei byte. Lo salvi come «CSV UTF-8» e lo
+    carichi di nuovo.
 mailing-table-too-large =
     Questo file contiene più di { $size } di testo. Lo apra, poi copi e incolli solo le celle necessarie.
 mailing-table-empty = Questo file è vuoto. Salvi il foglio con i destinatari e lo carichi.

@@ -1,4 +1,4 @@
-//! Parses an identity file, tolerating the changes that text editors make.
+//! Reads an identity file, and names the files that users mistake for one.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -37,16 +37,12 @@ const WRONG_FILE_TYPES: [(&str, &str); 4] = [
 /// Reads the file, provided that only its owner has access to it.
 pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
     match secret_file::read(path) {
-        // Windows editors save "Unicode" as UTF-16. The file's mode has already been checked.
-        Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::InvalidData => {
-            Ok(armor::secret_text(&read_bytes(path)?))
-        }
         // The file may be a public one, such as a card. Then report its type, since its mode is fine.
         Err(error @ Error::Mode { .. }) => {
             let text = read_bytes(path).map(|bytes| armor::secret_text(&bytes));
             Err(text.ok().and_then(|text| wrong_file_type_error(path, &text)).unwrap_or(error))
         }
-        text => Ok(armor::with_plain_markers(&text?)),
+        text => text,
     }
 }
 
