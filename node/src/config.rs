@@ -77,7 +77,7 @@ impl Format for AnyEncodingToml {
 
     fn from_path<T: DeserializeOwned>(path: &Path) -> Result<T, Self::Error> {
         let bytes = std::fs::read(path).map_err(<Self::Error as de::Error>::custom)?;
-        Self::from_str(&armor::text(&bytes))
+        Self::from_str(&armor::checked_text(&bytes).map_err(<Self::Error as de::Error>::custom)?)
     }
 }
 
@@ -514,7 +514,6 @@ mod tests {
         for saved in [
             text.as_bytes().to_vec(),
             text.replace('\n', "\r\n").into_bytes(),
-            text.replace('\n', "\r").into_bytes(),
             format!("\u{FEFF}{text}").into_bytes(),
             text.chars().map(|char| char as u8).collect(),
             utf16(u16::to_le_bytes),

@@ -37,7 +37,7 @@ pub fn read_private(path: &Path) -> Result<Zeroizing<String>, Error> {
 /// Like `read_private`, but returns only the file's PEM blocks, without the indentation, quoting marks and spaces that
 /// editors and mail programs add, and that strict parsers refuse. Text without a block is returned as it is.
 pub fn read_private_pem(path: &Path) -> Result<Zeroizing<String>, Error> {
-    let text = armor::with_plain_markers(&read_private(path)?);
+    let text = read_private(path)?;
     // Allocate once, because growing would leave copies of the secret.
     let mut pem = Zeroizing::new(String::with_capacity(text.len() + 1));
     let mut is_in_block = false;
@@ -48,6 +48,10 @@ pub fn read_private_pem(path: &Path) -> Result<Zeroizing<String>, Error> {
             pem.push('\n');
         }
         is_in_block &= !line.starts_with("-----END ");
+    }
+    if !pem.contains("-----END ") {
+        let altered = |error| Error::Io { path: path.to_owned(), source: std::io::Error::other(error) };
+        armor::check_markers(&text).map_err(altered)?;
     }
     Ok(if pem.is_empty() { text } else { pem })
 }
