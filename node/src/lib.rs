@@ -24,7 +24,6 @@ pub mod messages;
 mod migrate;
 pub mod reconfiguration;
 pub mod recovery;
-mod released_names;
 pub mod scrub;
 pub mod server;
 pub mod signing;

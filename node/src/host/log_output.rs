@@ -28,16 +28,6 @@ use crate::host::log_throttle::{LogBurstLimiter, THROTTLE_INTERVAL};
 /// The filter of the process-wide log.
 static FILTER: OnceLock<LogLevelFilter> = OnceLock::new();
 
-/// The log targets that were renamed since version 0.1.0-2, as (old, new).
-const RENAMED_MODULES: [(&str, &str); 6] = [
-    ("ceremony", "key_ceremony"),
-    ("contact", "coordinator"),
-    ("epochs", "reconfiguration"),
-    ("machine", "state_machine"),
-    ("space", "disk_space"),
-    ("witness", "signing"),
-];
-
 /// Added to a filter that does not name openraft: these modules report each overtaken heartbeat as a failure.
 const OPENRAFT_DIRECTIVES: [&str; 2] =
     ["openraft::replication=off", "openraft::engine::handler::replication_handler=off"];
@@ -100,18 +90,8 @@ where
     Ok((log_layer, LogLevelFilter { configured, current, handle, is_verbose }))
 }
 
-/// Parses a filter, which may still use the module names of [`RENAMED_MODULES`].
 fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
-    let translate = |directive: &str| {
-        let renamed = RENAMED_MODULES.iter().find_map(|(old, new)| {
-            let suffix = directive.strip_prefix("fairpost_node::")?.strip_prefix(old)?;
-            (suffix.is_empty() || suffix.starts_with([':', '=', '[']))
-                .then(|| format!("fairpost_node::{new}{suffix}"))
-        });
-        renamed.unwrap_or_else(|| directive.to_owned())
-    };
-    let directives: Vec<_> = log_filter::normalize(filter).split(',').map(translate).collect();
-    let mut env_filter = EnvFilter::try_new(directives.join(","))?;
+    let mut env_filter = EnvFilter::try_new(log_filter::normalize(filter))?;
     if !filter.contains("openraft") {
         for directive in OPENRAFT_DIRECTIVES {
             env_filter = env_filter.add_directive(directive.parse()?);
@@ -254,20 +234,6 @@ mod tests {
             warn!(number, "a member does not answer");
             debug!(number, "in detail");
         }
-    }
-
-    #[test]
-    fn released_log_targets_still_select_their_modules() {
-        capture_logs("off,fairpost_node::witness=debug", OutputFormat::Text, |buffer, filter| {
-            let lines = || {
-                debug!(target: "fairpost_node::signing::actor", "voted");
-                debug!(target: "fairpost_node::coordinator", "forwarded");
-                buffer.take_lines()
-            };
-            assert!(matches!(&lines()[..], [line] if line.ends_with("voted")));
-            filter.set("off,fairpost_node::contact").unwrap();
-            assert!(matches!(&lines()[..], [line] if line.ends_with("forwarded")));
-        });
     }
 
     #[test]

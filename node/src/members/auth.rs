@@ -188,11 +188,6 @@ impl Authenticator {
         }
     }
 
-    #[deprecated(since = "0.5.0", note = "also admits members: use `operator_or_member` or `operator_alone`")]
-    pub fn operator<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
-        self.operator_or_member(request)
-    }
-
     /// Requires the caller to be an operator or a member. Returns the member's index, or `None` for an operator.
     pub fn operator_or_member<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
         let certificate = client_certificate(request)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, SignatureShare};
@@ -219,15 +219,6 @@ impl SigningHandle {
     /// Makes these revocations of the ledger durable, which must precede their confirmation.
     pub async fn keep_revocations(&self, revocations: Vec<(Digest, Vec<u8>)>) -> Result<(), Error> {
         Ok(self.0.storage().store.keep_revocations(self.ledger(), revocations).await?)
-    }
-
-    /// Whether this server may have voted for an exchange that was created after this time.
-    #[deprecated(
-        since = "0.5.0",
-        note = "guards nothing: the witness checks its votes when it signs a start"
-    )]
-    pub fn may_have_voted_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
-        self.0.stored_state.has_any_since(time, skew)
     }
 
     /// While the returned guard is held, all of this server's votes are on disk, and it casts no new ones.

@@ -35,7 +35,6 @@ pub mod ledger;
 pub mod messages;
 pub mod quorums;
 pub mod records;
-mod released_names;
 pub mod signing;
 
 #[cfg(test)]

@@ -404,5 +404,4 @@ pub(super) fn format_time(millis: u64) -> Option<String> {
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;

@@ -11,7 +11,7 @@ use super::{assemble_proof, better, find_leaf_evidence, is_proof};
 use crate::direct::rules::is_direct;
 use crate::ledger::DecidedMailRecord;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
-use crate::signing::engine::{LOG_TARGET, SignedMessageRebuilder, Storage};
+use crate::signing::engine::{SignedMessageRebuilder, Storage};
 
 /// A record, with the quorum certificate for its leaf.
 type CertifiedRecord = (DecidedMailRecord, QuorumCertificate);
@@ -179,7 +179,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
             Ok(Ok(None) | Err(_)) => Ok(None),
             // The record still has its token, so a read error must not keep it from being served.
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, exchange = %id, ?error, "cannot read a mail's quorum certificate");
+                tracing::warn!(exchange = %id, ?error, "cannot read a mail's quorum certificate");
                 Ok(None)
             }
         }

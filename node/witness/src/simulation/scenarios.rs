@@ -382,30 +382,30 @@ fn later_rounds_are_ever_harder_to_abort() {
 }
 
 #[test]
-fn released_names_run_the_rollback_check() {
+fn signing_begins_once_enough_members_answer_the_rollback_check() {
     let inputs = RunInputs::new(1);
     let run = exact_clock_run(&inputs, None);
     let (rebuilder, now) = (run.members[0].rebuilder.clone(), run.members[0].now(run.clock));
     let mut engine = SigningEngine::new(rebuilder, SigningState::Open, MAX_INCOMPLETE_TALLIES, now);
-    assert!(engine.check_open().is_err());
-    assert_eq!([1, 2].map(|member| engine.hear(member, None).unwrap()), [false, true]);
-    assert_eq!(engine.check_open(), Ok(()));
+    assert!(engine.check_may_sign().is_err());
+    assert_eq!([1, 2].map(|member| engine.on_rollback_reply(member, None).unwrap()), [false, true]);
+    assert_eq!(engine.check_may_sign(), Ok(()));
 }
 
 #[test]
-fn released_names_show_the_votes_and_no_fork() {
+fn matching_votes_show_no_fork() {
     let inputs = RunInputs::new(1);
     let mut run = exact_clock_run(&inputs, None);
     run.withdraw_first_mail(&[]);
     let HonestMember { engine, storage, .. } = &mut run.members[0];
     let tally = engine.held_tally(&storage.block(1).unwrap().unwrap()).unwrap();
-    assert_eq!(tally.shown().count(), 3);
-    let plan = engine.look_for_branch().unwrap();
+    assert_eq!(tally.votes_with_replaced().count(), 3);
+    let plan = engine.check_for_fork().unwrap();
     assert_eq!((plan.last, plan.ask.len(), plan.back), (1, 0, None));
 }
 
 #[test]
-fn confirm_returns_the_acknowledgements_that_complete_a_quorum() {
+fn the_acknowledgement_that_completes_a_quorum_returns_all() {
     let inputs = RunInputs::new(1);
     let mut run = exact_clock_run(&inputs, None);
     run.withdraw_first_mail(&[]);
@@ -416,14 +416,14 @@ fn confirm_returns_the_acknowledgements_that_complete_a_quorum() {
     let leaf = storage.rounds(&inputs.exchanges[0]).unwrap()[1].leaf;
     let quorum_sizes = [1_u16, 2, 3].map(|member| {
         let acknowledgement = inputs.world.acknowledgement(member.into(), &leaf, |ack| ack.number = 9);
-        let quorum = engine.confirm(member, acknowledgement).unwrap().unwrap();
+        let quorum = engine.count_acknowledgement(member, acknowledgement).unwrap().unwrap();
         quorum.map(|(_, acknowledgements)| acknowledgements.len())
     });
     assert_eq!(quorum_sizes, [None, None, Some(3)]);
 }
 
 #[test]
-fn forget_evicts_the_oldest_tally_beyond_the_limit() {
+fn the_oldest_tally_beyond_the_limit_is_evicted() {
     let mail_count = MAX_INCOMPLETE_TALLIES as u8 + 1;
     let inputs = RunInputs::new(mail_count);
     let mut run = exact_clock_run(&inputs, None);
@@ -435,7 +435,7 @@ fn forget_evicts_the_oldest_tally_beyond_the_limit() {
         engine.load(storage.edition(), storage.block(sequence).unwrap().unwrap()).unwrap();
     }
     assert!(engine.is_held(1));
-    engine.forget();
+    engine.evict_tallies();
     assert!(!engine.is_held(1) && engine.is_held(2));
 }
 

@@ -6,7 +6,7 @@ use fairpost_proto::quorum::Quorum;
 use fairpost_proto::voting_round::RoundChangeStatement;
 use tracing::{error, info, warn};
 
-use super::{DurableWrite, LOG_TARGET, OutgoingMessage, SigningDisabledError, SigningEngine, Storage};
+use super::{DurableWrite, OutgoingMessage, SigningDisabledError, SigningEngine, Storage};
 use crate::messages::signer::signed_by;
 use crate::signing::persistent_state::SigningState;
 use crate::signing::rollback_detection::{self, SignedMessageWithCounter};
@@ -47,7 +47,6 @@ impl<F: Storage> SigningEngine<F> {
             self.state = initial_state(SigningState::Open, self.stored_state.member.view.quorum());
             metrics::share_usable(self.may_sign());
             info!(
-                target: LOG_TARGET,
                 "the key share was unlocked: checking with the other members for a disk rollback before signing"
             );
         }
@@ -60,7 +59,7 @@ impl<F: Storage> SigningEngine<F> {
         }
         self.state = SigningState::Locked;
         metrics::share_usable(false);
-        warn!(target: LOG_TARGET, "the key share was locked: this server still answers, but does not sign until it is unlocked");
+        warn!("the key share was locked: this server still answers, but does not sign until it is unlocked");
         Ok(())
     }
 
@@ -88,7 +87,6 @@ impl<F: Storage> SigningEngine<F> {
         if self.may_sign() {
             metrics::share_usable(true);
             info!(
-                target: LOG_TARGET,
                 own = own_counter,
                 "rollback check passed: this server's data is not an outdated copy, so this server votes and signs"
             );
@@ -103,7 +101,7 @@ impl<F: Storage> SigningEngine<F> {
         match parsed.and_then(|message| message.check(view, own_key)) {
             Ok(counter) => counter,
             Err(problem) => {
-                warn!(target: LOG_TARGET, member, %problem, "disk rollback check: asked a member for the last message that this \
+                warn!(member, %problem, "disk rollback check: asked a member for the last message that this \
                     server signed, and got an invalid one; ignoring it");
                 0
             }
@@ -148,7 +146,6 @@ impl<F: Storage> SigningEngine<F> {
         self.messages.push(OutgoingMessage::SetBack);
         metrics::share_usable(false);
         error!(
-            target: LOG_TARGET,
             own = own_counter,
             found = reported_counter,
             "this server's data was rolled back: a member has a newer signature from it than its own records; it \

@@ -33,7 +33,7 @@ use fairpost_proto::quorum::Quorum;
 use fairpost_proto::vote::Vote;
 use tracing::error;
 
-use super::{LOG_TARGET, SigningEngine, Storage};
+use super::{SigningEngine, Storage};
 use crate::messages::signer::signed_by;
 
 /// How long more than `f` members must differ before the first truncation. Delayed messages have arrived by then.
@@ -176,7 +176,6 @@ impl<F: Storage> SigningEngine<F> {
             self.now.instant,
         ) {
             error!(
-                target: LOG_TARGET,
                 sequence = last_applied,
                 vouched = checkpoint,
                 members = ?differing_members,

@@ -50,9 +50,6 @@ pub use side_effects::{DurableWrite, OutgoingMessage, PendingWrite, RateLimitedW
 pub use storage::{SigningDisabledError, Storage};
 pub use votes::{AddVoteResult, MAX_BATCH_ENTRIES as VOTED_TOGETHER};
 
-/// The log target, which operators have in their filters.
-pub(crate) const LOG_TARGET: &str = "fairpost_node::signing::engine";
-
 /// Sorts contested exchanges by log position: the entry's sequence, then the number of contested exchanges before it in
 /// that entry. The newest is the greatest.
 pub type DisputedMailSortKey = (u64, usize, ExchangeId);

@@ -13,7 +13,7 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use tracing::{error, info};
 
 use super::{
-    DisputedMailSortKey, DurableWrite, LOG_TARGET, OutgoingMessage, RateLimitedWarning, SigningEngine,
+    DisputedMailSortKey, DurableWrite, OutgoingMessage, RateLimitedWarning, SigningEngine,
     SigningRequestKind, Storage,
 };
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome, voting_round};
@@ -123,7 +123,6 @@ impl<F: Storage> SigningEngine<F> {
                 Ok(prior_signatures) => prior_signatures,
                 Err(problem) => {
                     error!(
-                        target: LOG_TARGET,
                         ?problem,
                         "failed to read this server's signed acknowledgements from its signature database \
                          (witness database)"
@@ -137,7 +136,7 @@ impl<F: Storage> SigningEngine<F> {
                     newly_acknowledged.extend(prior_signatures.acknowledged.is_none().then_some(leaf));
                 }
                 Err(refusal) => {
-                    info!(target: LOG_TARGET, %exchange, %round, %refusal, "refusing to acknowledge a quorum's votes on a mail's \
+                    info!(%exchange, %round, %refusal, "refusing to acknowledge a quorum's votes on a mail's \
                         outcome, because that would break the voting protocol");
                     self.report_refusal(SigningRequestKind::Acknowledgement, &exchange, round, &refusal);
                 }
@@ -272,7 +271,7 @@ impl<F: Storage> SigningEngine<F> {
                 round,
             )?;
         }
-        info!(target: LOG_TARGET, %exchange, %round, "this server requests a new voting round on a mail's outcome, and will no \
+        info!(%exchange, %round, "this server requests a new voting round on a mail's outcome, and will no \
             longer vote in that mail's earlier rounds");
         metrics::count_statement();
         let openings = self.openings_after_checkpoint(exchange)?;

@@ -13,8 +13,7 @@ use fairpost_proto::vote::Vote;
 use tracing::info;
 
 use super::{
-    DurableWrite, LOG_TARGET, OutgoingMessage, ROUND_TIME, RateLimitedWarning, SigningEngine,
-    SigningRequestKind, Storage,
+    DurableWrite, OutgoingMessage, ROUND_TIME, RateLimitedWarning, SigningEngine, SigningRequestKind, Storage,
 };
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::messages::signer::SignerError;
@@ -85,7 +84,6 @@ impl<F: Storage> SigningEngine<F> {
             if self.may_sign() {
                 let last_skipped = resume_at - 1;
                 info!(
-                    target: LOG_TARGET,
                     from = next_sequence,
                     to = last_skipped,
                     "this server skips voting on the mails in some log entries, because it received them in \
