@@ -11,6 +11,7 @@ pub mod api;
 pub mod config;
 pub mod consensus;
 pub mod coordinator;
+pub mod direct_rounds;
 pub mod disk_space;
 #[cfg(test)]
 mod fuzzing;

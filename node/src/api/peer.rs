@@ -30,6 +30,7 @@ use super::coordinator::RequestCoordinator;
 use super::error::{self, GrpcResult};
 use super::mail_requests::caller_timeout;
 use crate::consensus::{MAX_SUSPICIONS, PeerLogComparison, PeerLogPosition, sequencer};
+use crate::direct_rounds::CallError;
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::trace_spans::{self, TARGET, step};
 use crate::ledger::{EpochResponsibleForMail, RecordedMailOutcome, voting_round};
@@ -42,7 +43,6 @@ use crate::messages::ReceivedVote;
 use crate::messages::quorum_certificate::OWN;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_stall::StallMonitor;
-use crate::signing::direct_rounds::CallError;
 use crate::signing::{self, SigningHandle};
 use crate::store::{self, VerifiedThresholdSignature};
 

@@ -1,4 +1,4 @@
-//! Falls back on [direct rounds](crate::signing::direct_rounds) for a request that the log does not answer.
+//! Falls back on [direct rounds](crate::direct_rounds) for a request that the log does not answer.
 //!
 //! # Specification
 //!
@@ -20,9 +20,9 @@ use tonic::Status;
 use tonic_types::StatusExt as _;
 
 use super::{ClientQuotaKey, LATE_TOKEN_THRESHOLD, RequestCoordinator, VerifiedRequest, metrics};
+use crate::direct_rounds::{Arrival, DriverRequest, LogResult, RequestEnd, Submission};
 use crate::ledger::DecidedMailRecord;
 use crate::members::error;
-use crate::signing::direct_rounds::{Arrival, DriverRequest, LogResult, RequestEnd, Submission};
 use crate::store::VerifiedThresholdSignature;
 
 /// The retry delay for a request that finds no driver free.

@@ -5,7 +5,7 @@
 //! The leader must get the command's effect into this member's ledger. It owes nothing for a mail that this epoch does
 //! not decide, or that direct rounds have taken over, or for a request under a revoked certificate.
 //!
-//! A leader that obstructs a mail's votes instead is left to [direct rounds](crate::signing::direct_rounds).
+//! A leader that obstructs a mail's votes instead is left to [direct rounds](crate::direct_rounds).
 //!
 //! # Guarantees
 //!

@@ -23,7 +23,7 @@ use tokio::time::{self, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
 use super::actor_handle::SigningHandle;
-use super::direct_rounds::{QUEUED_STEPS_PER_MEMBER, StepRequest, StepState};
+use super::direct_steps::{QUEUED_STEPS_PER_MEMBER, StepRequest, StepState};
 use super::disk_storage::{DiskStorage, Error, LocalRaftLog};
 use super::engine::{
     AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, PARTED_TIME, ROUND_TIME,

@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::actor::{NewVotingRoundRequest, SharedEngine};
+use super::direct_steps::StepState;
 use super::disk_storage::{DiskStorage, Error};
 use super::engine::{DisputedMailSortKey, MemberIdentity, Storage as _};
 use super::misbehavior;
@@ -29,7 +30,7 @@ use super::persistent_state::{ReceiptArrivalRecord, SigningState, UndecidedMailS
 use super::quorum_certificate::{OWN, QuorumCertificateBundle};
 use super::refusals::RefusalRecord;
 use super::safety_rules::{self, MerkleTreeHead};
-use super::store::MailIndex;
+use super::store::{MailIndex, Store};
 use super::vote_tally::{ReceivedVote, Tally};
 use crate::keys::{self, Passphrase};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome};
@@ -158,12 +159,20 @@ impl SigningHandle {
         self.signing_state().problem().map(|problem| self.damage_explanation().unwrap_or(problem))
     }
 
-    pub(super) fn member(&self) -> &MemberIdentity {
+    pub(crate) fn member(&self) -> &MemberIdentity {
         &self.0.stored_state.member
     }
 
-    pub(super) fn ledger(&self) -> &Ledger {
+    pub(crate) fn ledger(&self) -> &Ledger {
         &self.0.storage().ledger
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        self.0.store()
+    }
+
+    pub(crate) fn direct_steps(&self) -> &StepState {
+        &self.0.direct_steps
     }
 
     pub(super) fn signing_state(&self) -> SigningState {
@@ -185,7 +194,7 @@ impl SigningHandle {
     }
 
     /// Signs with the key share. That is slow, so it runs outside the engine's lock.
-    pub(super) fn sign(
+    pub(crate) fn sign(
         &self,
         (verdict, permit): (Verdict, Permit<Message>),
     ) -> Result<(Verdict, SignatureShare), Error> {

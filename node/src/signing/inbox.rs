@@ -21,7 +21,7 @@ const MAX_MESSAGES_PER_TURN: usize = 64;
 const PAUSE_DURATION: Duration = Duration::from_millis(100);
 
 /// The sending side: one queue per member, by index.
-pub(super) struct VoteInboxSender<T>(Vec<mpsc::Sender<T>>);
+pub(crate) struct VoteInboxSender<T>(Vec<mpsc::Sender<T>>);
 
 /// The receiving side.
 pub(super) struct VoteInbox<T> {
@@ -43,7 +43,7 @@ impl<T> VoteInboxSender<T> {
     }
 
     /// Queues an item, waiting for capacity. Drops it if the receiver is gone.
-    pub(super) async fn send(&self, member: u16, item: T) {
+    pub(crate) async fn send(&self, member: u16, item: T) {
         if let Some(queue) = self.0.get(usize::from(member)) {
             let _ = queue.send(item).await;
         }

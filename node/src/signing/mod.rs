@@ -5,7 +5,7 @@ pub mod actor;
 pub mod actor_handle;
 pub mod collect_signature_shares;
 pub mod combine_signature_shares;
-pub mod direct_rounds;
+pub(crate) mod direct_steps;
 mod disk_storage;
 mod inbox;
 pub mod log_checkpoint;

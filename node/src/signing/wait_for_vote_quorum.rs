@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 /// The waiting tasks, by exchange.
 #[derive(Default)]
-pub(super) struct QuorumCertificateWaiters(Mutex<HashMap<ExchangeId, Waiters>>);
+pub(crate) struct QuorumCertificateWaiters(Mutex<HashMap<ExchangeId, Waiters>>);
 
 struct Waiters {
     count: usize,
@@ -21,7 +21,7 @@ struct Waiters {
 
 impl QuorumCertificateWaiters {
     /// Registers a waiter for this exchange, until the returned value is dropped.
-    pub(super) fn register(&self, exchange: ExchangeId) -> Waiter<'_> {
+    pub(crate) fn register(&self, exchange: ExchangeId) -> Waiter<'_> {
         let mut by_exchange = self.0.lock();
         let waiters =
             by_exchange.entry(exchange).or_insert_with(|| Waiters { count: 0, notify: Arc::default() });
@@ -38,7 +38,7 @@ impl QuorumCertificateWaiters {
         self.0.lock().len()
     }
 
-    pub(super) fn wake(&self, exchange: &ExchangeId) {
+    pub(crate) fn wake(&self, exchange: &ExchangeId) {
         if let Some(waiters) = self.0.lock().get(exchange) {
             waiters.notify.notify_waiters();
         }
@@ -50,7 +50,7 @@ impl QuorumCertificateWaiters {
     }
 }
 
-pub(super) struct Waiter<'w> {
+pub(crate) struct Waiter<'w> {
     registry: &'w QuorumCertificateWaiters,
     exchange: ExchangeId,
     notify: Arc<Notify>,
@@ -58,7 +58,7 @@ pub(super) struct Waiter<'w> {
 
 impl Waiter<'_> {
     /// The wake-up future. A wake-up between calling `enable` on it and awaiting it is not lost.
-    pub(super) fn notified(&self) -> tokio::sync::futures::Notified<'_> {
+    pub(crate) fn notified(&self) -> tokio::sync::futures::Notified<'_> {
         self.notify.notified()
     }
 }

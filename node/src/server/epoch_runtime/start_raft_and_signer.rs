@@ -18,6 +18,7 @@ use crate::consensus::{self, VoterSet, purge, sequencer};
 use crate::coordinator::RequestCoordinator;
 use crate::coordinator::leader_progress_probes::{self, LeaderProbes};
 use crate::coordinator::leader_stall_timers::ProgressTimers;
+use crate::direct_rounds::{self, DirectRounds};
 use crate::host::stages::Stage;
 use crate::host::{clock, cores};
 use crate::key_ceremony::CeremonyFilePaths;
@@ -37,7 +38,6 @@ use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::raft_log_access::SignerRaftLogReader;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
-use crate::signing::direct_rounds::{self, DirectRounds};
 use crate::signing::persistent_state::SigningState;
 use crate::signing::{
     self, LogDivergenceNotifier, combine_signature_shares, misbehavior, signature_replication, voting_rounds,
@@ -419,7 +419,7 @@ fn start_contact(
         is_clock_wrong: Box::new(move || raft.is_clock_wrong()),
         stop: tasks.shutdown_signal(),
     });
-    let replication_task = replication_task.with_direct_rounds(direct_rounds.clone());
+    let replication_task = replication_task.with_repair_fallback(direct_rounds.repair_fallback());
     tasks.spawn(direct_rounds.clone().run());
     tasks.spawn(Stage::Order.measure_task(sequencer_task.run()));
     tasks.spawn(combiner_task.run());

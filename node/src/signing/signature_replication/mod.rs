@@ -36,7 +36,6 @@ use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
 use super::collect_signature_shares::SignatureShareCollector;
-use super::direct_rounds::DirectRounds;
 use super::misbehavior;
 use super::own_shares::OwnShares;
 use crate::host::proof_loss::ProofLoss;
@@ -213,13 +212,16 @@ impl Inner {
     }
 }
 
+/// Called for a mail whose proof is still incomplete after several repairs. The server then starts a direct round.
+pub(crate) type RepairFallback = Box<dyn Fn(ExchangeId) + Send + Sync>;
+
 /// Runs the broadcast, verification and repair of tokens.
 pub struct ReplicationTask {
     inner: Arc<Inner>,
     broadcast_queue: mpsc::Receiver<ReplicatedThresholdSignature>,
     index: u16,
     members: Arc<dyn PeerRpcClient>,
-    direct_rounds: Option<DirectRounds>,
+    repair_fallback: Option<RepairFallback>,
 }
 
 impl ReplicationTask {
@@ -238,14 +240,13 @@ impl ReplicationTask {
             missing_proofs: parking_lot::Mutex::default(),
         });
         (
-            Self { inner: Arc::clone(&inner), broadcast_queue, index, members, direct_rounds: None },
+            Self { inner: Arc::clone(&inner), broadcast_queue, index, members, repair_fallback: None },
             ReplicationHandle(inner),
         )
     }
 
-    /// Lets direct rounds complete the proofs that the log does not.
-    pub(crate) fn with_direct_rounds(self, direct_rounds: DirectRounds) -> Self {
-        Self { direct_rounds: Some(direct_rounds), ..self }
+    pub(crate) fn with_repair_fallback(self, repair_fallback: RepairFallback) -> Self {
+        Self { repair_fallback: Some(repair_fallback), ..self }
     }
 
     pub async fn run(
@@ -254,7 +255,7 @@ impl ReplicationTask {
         witness: signing::SigningHandle,
         mut stop: watch::Receiver<bool>,
     ) {
-        let Self { inner, broadcast_queue, index, members, direct_rounds } = self;
+        let Self { inner, broadcast_queue, index, members, repair_fallback } = self;
         let votes = witness.stored_votes();
         let scanner = MissingSignatureScanner::new(
             Arc::clone(&inner),
@@ -262,7 +263,7 @@ impl ReplicationTask {
             Arc::clone(&members),
             collector,
             witness,
-            direct_rounds,
+            repair_fallback,
         );
         let others = (0..inner.view.quorum().n() as u16).filter(|member| *member != index).collect();
         tokio::select! {

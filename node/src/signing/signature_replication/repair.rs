@@ -20,7 +20,7 @@ use futures::future::join_all;
 use tokio::time::{sleep_until, timeout};
 use tracing::{info, warn};
 
-use super::{Inner, MissingProofs, metrics};
+use super::{Inner, MissingProofs, RepairFallback, metrics};
 use crate::host::proof_loss::ProofLoss;
 use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
@@ -28,7 +28,6 @@ use crate::members::PeerRpcClient;
 use crate::messages::TOKENS;
 use crate::signing;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
-use crate::signing::direct_rounds::DirectRounds;
 use crate::store::{self, without_caching};
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -85,7 +84,7 @@ pub(super) struct MissingSignatureScanner {
     members: Arc<dyn PeerRpcClient>,
     collector: SignatureShareCollector,
     witness: signing::SigningHandle,
-    direct_rounds: Option<DirectRounds>,
+    repair_fallback: Option<RepairFallback>,
     /// The generation of the ledger being scanned, which changes when a snapshot replaces it.
     ledger_generation: u32,
     next_to_scan: u64,
@@ -102,7 +101,7 @@ impl MissingSignatureScanner {
         members: Arc<dyn PeerRpcClient>,
         collector: SignatureShareCollector,
         witness: signing::SigningHandle,
-        direct_rounds: Option<DirectRounds>,
+        repair_fallback: Option<RepairFallback>,
     ) -> Self {
         Self {
             inner,
@@ -110,7 +109,7 @@ impl MissingSignatureScanner {
             members,
             collector,
             witness,
-            direct_rounds,
+            repair_fallback,
             ledger_generation: 0,
             next_to_scan: 1,
             recent_ledger_ends: VecDeque::new(),
@@ -240,10 +239,10 @@ impl MissingSignatureScanner {
         self.recheck(exchanges)?;
         for exchange in exchanges {
             if let Some(proof) = self.incomplete_proofs.get_mut(exchange) {
-                if let Some(direct_rounds) =
-                    self.direct_rounds.as_ref().filter(|_| proof.backoff >= DRIVER_BACKOFF)
+                if let Some(repair_fallback) =
+                    self.repair_fallback.as_ref().filter(|_| proof.backoff >= DRIVER_BACKOFF)
                 {
-                    direct_rounds.try_repair(*exchange);
+                    repair_fallback(*exchange);
                 }
                 proof.retry_at = Instant::now() + proof.backoff;
                 proof.backoff = (proof.backoff * 2).min(MAX_BACKOFF);

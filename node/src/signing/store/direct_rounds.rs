@@ -1,4 +1,4 @@
-//! Stores the steps of [direct rounds](crate::signing::direct_rounds), and marks the mails that this server must drive.
+//! Stores the steps of [direct rounds](crate::direct_rounds), and marks the mails that this server must drive.
 
 use fairpost_proto::cbor::Writer;
 use fairpost_proto::evidence_log_leaf::VotingRound;

@@ -19,6 +19,7 @@ use tokio::sync::RwLock;
 
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
+use crate::direct_rounds::{self, DirectRounds};
 use crate::ledger::LedgerState;
 use crate::members::{CallFuture, StubPeerRpcClient};
 use crate::messages::{
@@ -27,7 +28,6 @@ use crate::messages::{
 };
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
 use crate::signing::combine_signature_shares;
-use crate::signing::direct_rounds::{self, DirectRounds};
 use crate::signing::signature_replication::{ReplicationHandle, ReplicationTask};
 use crate::signing::voting_rounds::{self, CommandProposer};
 use crate::state_machine::LedgerStateMachine;

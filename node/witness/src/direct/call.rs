@@ -98,7 +98,7 @@ pub struct VerifiedCall {
     /// The round of each member's statement.
     pub(super) stated_rounds: Vec<VotingRound>,
     pub(super) proposal: Option<Proposal>,
-    pub(super) has_coordinator_vote: bool,
+    pub(super) has_proposer_vote: bool,
     pub(super) certificate: Option<(QuorumCertificate, ClientCommand)>,
     pub(super) acknowledgements: Vec<Signed<QuorumCertificateAck>>,
     pub(super) token: Option<(Verdict, Token)>,
@@ -123,10 +123,10 @@ impl VerifiedCall {
         let proposal = progress.opening.as_ref().map(|opening| Proposal::derive(view, &exchange, opening));
         let proposal = proposal.transpose()?;
         let signatures = check_signatures(view, &exchange, &progress)?;
-        let has_coordinator_vote = proposal.as_ref().is_some_and(|Proposal { leaf, .. }| {
-            let coordinator = rules::coordinator(&exchange, leaf.round, view.quorum().n());
+        let has_proposer_vote = proposal.as_ref().is_some_and(|Proposal { leaf, .. }| {
+            let proposer = rules::proposer(&exchange, leaf.round, view.quorum().n());
             progress.votes.iter().any(|vote| {
-                view.member_by_key(*vote.signer()).is_some_and(|(index, _)| index == coordinator)
+                view.member_by_key(*vote.signer()).is_some_and(|(index, _)| index == proposer)
                     && rules::is_vote_for(view, vote.payload(), leaf.hash())
             })
         });
@@ -146,7 +146,7 @@ impl VerifiedCall {
             revocation: progress.revocation.and_then(|bytes| Some((check_revocation(view, &bytes)?, bytes))),
             stated_rounds: progress.statements.iter().map(|statement| statement.payload().round).collect(),
             proposal,
-            has_coordinator_vote,
+            has_proposer_vote,
             certificate,
             acknowledgements: progress.acknowledgements,
             token: progress.token.map(|token| check_token(view, &exchange, token)).transpose()?,

@@ -7,7 +7,7 @@
 //!
 //! - A **driver** is any member that wants the token. It carries what it knows to all members, in one kind of
 //!   [call](crate::messages::advance), until they have the proof ([`Driver`]).
-//! - A round's **coordinator** picks one of the drivers' openings, by voting first. The others vote only for its leaf.
+//! - A round's **proposer** picks one of the drivers' openings, by voting first. The others vote only for its leaf.
 //!
 //! A member [verifies](VerifiedCall) a call, takes one [step](crate::signing::engine::SigningEngine::advance),
 //! syncs it, and only then gets its reply.

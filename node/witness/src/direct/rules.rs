@@ -25,7 +25,7 @@ pub const fn is_direct(round: VotingRound) -> bool {
 }
 
 /// The index of the member that picks the opening of this round, among `n`.
-pub fn coordinator(exchange: &ExchangeId, round: VotingRound, n: usize) -> u16 {
+pub fn proposer(exchange: &ExchangeId, round: VotingRound, n: usize) -> u16 {
     let [first_byte, ..] = *exchange.as_bytes();
     ((u64::from(round.get()) + u64::from(first_byte)) % n as u64) as u16
 }

@@ -191,13 +191,13 @@ impl<F: DirectStorage> SigningEngine<F> {
     ) -> Result<(), F::Error> {
         let Some(proposal @ Proposal { leaf, opening, .. }) = &call.proposal else { return Ok(()) };
         let (member, storage) = (&self.stored_state.member, self.stored_state.storage());
-        let is_coordinator =
-            rules::coordinator(&leaf.exchange, leaf.round, member.view.quorum().n()) == member.index;
+        let is_proposer =
+            rules::proposer(&leaf.exchange, leaf.round, member.view.quorum().n()) == member.index;
         let prior_signatures = storage.signed(&leaf.exchange, leaf.round)?;
         let no_arrival_times = MailFirstSeenTimes { entry: None, receipt: None };
         let token_verdict = self.stored_state.any_token(&leaf.exchange)?.map(|(verdict, _)| verdict);
         let token_verdict = token_verdict.or(call.token.map(|(verdict, _)| verdict));
-        if !(is_coordinator || call.has_coordinator_vote || is_disabled!(storage, Coordinator))
+        if !(is_proposer || call.has_proposer_vote || is_disabled!(storage, Proposer))
             || token_verdict.is_some_and(|verdict| verdict != leaf.verdict)
             || !self.accepts_leaf(proposal, expires)?
             || safety_rules::may_vote(
@@ -210,8 +210,8 @@ impl<F: DirectStorage> SigningEngine<F> {
         {
             return Ok(());
         }
-        if is_coordinator {
-            // A coordinator's vote without its opening would waste the round.
+        if is_proposer {
+            // A proposer's vote without its opening would waste the round.
             let timers = self.direct_timers.record_call(call.caller, leaf.exchange, self.now.instant);
             let Some(timers) = timers else { return Ok(()) };
             timers.keep_opening(leaf.round, opening);

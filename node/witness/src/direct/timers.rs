@@ -1,4 +1,4 @@
-//! A member's timers for direct rounds, and the openings that it has picked as coordinator. All are in memory.
+//! A member's timers for direct rounds, and the openings that it has picked as proposer. All are in memory.
 //!
 //! Each caller has its own, so a Byzantine member can neither restart nor displace those of an honest driver.
 

@@ -113,5 +113,5 @@ pub enum DisabledSafetyRule {
     /// A member catches up with a single statement.
     CatchingUp,
     /// A member votes for the first opening that it is shown.
-    Coordinator,
+    Proposer,
 }

@@ -3,7 +3,7 @@
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::*;
-use crate::signing::direct_rounds::{DRIVER_LIMITS, MAX_CALLS_PER_MEMBER};
+use crate::direct_rounds::{DRIVER_LIMITS, MAX_CALLS_PER_MEMBER};
 
 fn unknown_exchange(number: usize) -> ExchangeId {
     ExchangeId::new(*Digest::of(&number.to_be_bytes()).as_bytes())

@@ -17,7 +17,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
-use crate::signing::direct_rounds::{CallError, DriverRequest, LogResult, RequestEnd, Submission};
+use crate::direct_rounds::{CallError, DriverRequest, LogResult, RequestEnd, Submission};
 use crate::signing::persistent_state::StoredPaxosPromise;
 
 impl Member {

@@ -94,7 +94,7 @@ async fn a_leaf_on_a_branch_is_repaired_directly() {
     let cluster = Cluster::start().await;
     cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released)), (&[3], (1, Verdict::Withdrawn))]).await;
     let Member { replication_task, replication, collector, witness, direct_rounds, .. } = &cluster.members[3];
-    let task = replication_task.lock().take().unwrap().with_direct_rounds(direct_rounds.clone());
+    let task = replication_task.lock().take().unwrap().with_repair_fallback(direct_rounds.repair_fallback());
     tokio::spawn(task.run(collector.clone(), witness.clone(), cluster.stop.subscribe()));
     until("the detection of the missing proof", || replication.missing().all == 1).await;
     let proof = cluster.wait_until_settled(3..4, &cluster.world.exchange(1)).await;

@@ -57,7 +57,7 @@ pub struct Driver {
     /// Revocations for this server's own member to store: at most one from each member.
     new_revocations: VecDeque<(u16, Vec<u8>)>,
     is_quorum_ready: bool,
-    /// The highest round's opening that its coordinator has voted for.
+    /// The highest round's opening that its proposer has voted for.
     proposal: Option<Proposal>,
     certificate: Option<(QuorumCertificate, ClientCommand)>,
     /// Those of `certificate`, by member.
@@ -289,7 +289,7 @@ impl Driver {
         progress
     }
 
-    /// An opening for the member with this index, if it coordinates a round that has its statements but no leaf yet.
+    /// An opening for the member with this index, if it is the proposer of a round that has its statements but no leaf yet.
     fn opening_for<F: DirectStorage>(
         &self,
         index: u16,
@@ -302,7 +302,7 @@ impl Driver {
         };
         let is_needed = Some(round) > proposed_round.max(certified_round)
             && !self.has_proof()
-            && rules::coordinator(&self.exchange, round, self.quorum.n()) == index;
+            && rules::proposer(&self.exchange, round, self.quorum.n()) == index;
         let Some(last_round) = VotingRound::new(round.get() - 1).filter(|_| is_needed) else {
             return Ok(None);
         };

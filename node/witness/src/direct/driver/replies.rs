@@ -55,7 +55,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Takes the member's statement and vote, and its opening if it is the coordinator.
+    /// Takes the member's statement and vote, and its opening if it is the proposer.
     fn take_signatures(
         &mut self,
         view: &View,
@@ -83,10 +83,10 @@ impl Driver {
             progress.opening.as_ref().filter(|opening| call::round_of(opening) > proposed_round)
         {
             let proposal = Proposal::derive(view, &self.exchange, opening)?;
-            if rules::coordinator(&self.exchange, proposal.leaf.round, self.quorum.n()) != index
+            if rules::proposer(&self.exchange, proposal.leaf.round, self.quorum.n()) != index
                 || !rules::is_vote_for(view, vote.payload(), proposal.leaf.hash())
             {
-                return Err(InvalidMessage::Content("an opening without its coordinator's vote"));
+                return Err(InvalidMessage::Content("an opening without its proposer's vote"));
             }
             self.proposal = Some(proposal);
         }

@@ -31,13 +31,13 @@ impl Run<'_> {
         first
     }
 
-    /// The coordinator of the first round, and a request that makes it vote. Any quorum has signed the opening.
+    /// The proposer of the first round, and a request that makes it vote. Any quorum has signed the opening.
     pub(super) fn first_opening(&self, verdicts: &[Verdict]) -> (usize, AdvanceRequest) {
         let (world, mut request) = (&self.inputs.world, self.first_request(Verdict::Expired));
         let statements = [0, 1, BYZANTINE]
             .map(|member| world.statement(member, (1, first_round().get()), self.time(), |it| it.number = 0));
         request.progress.opening = Some(world.opening(1, &statements, verdicts));
-        (rules::coordinator(&request.exchange, first_round(), 4).into(), request)
+        (rules::proposer(&request.exchange, first_round(), 4).into(), request)
     }
 
     /// Runs a driver whose calls take no time, and which the Byzantine member does not answer.
@@ -170,9 +170,9 @@ fn an_erased_direct_verdict_stays_settled() {
 fn early_statements_expire_no_mail() {
     let inputs = RunInputs::new(1);
     let mut run = exact_clock_run(&inputs, None);
-    let (coordinator, request) = run.first_opening(&[]);
+    let (proposer, request) = run.first_opening(&[]);
     run.clock += 2 * LIFETIME * 1000;
-    assert!(run.call(BYZANTINE, coordinator, &request).is_err());
+    assert!(run.call(BYZANTINE, proposer, &request).is_err());
 }
 
 /// One member gives its statement before all record a receipt, and another only after the grace period.
@@ -190,8 +190,8 @@ fn expire_by_an_old_statement(disabled_rule: Option<DisabledSafetyRule>) {
     let false_statement = inputs.world.statement(BYZANTINE, (1, first_round().get()), run.time(), |_| {});
     let (mut request, [early, late]) = (run.first_request(Verdict::Expired), statements);
     request.progress.opening = Some(inputs.world.opening(1, &[early, late, false_statement], &[]));
-    let coordinator = rules::coordinator(&first, first_round(), 4).into();
-    let reply = run.call(BYZANTINE, coordinator, &request).unwrap().unwrap();
+    let proposer = rules::proposer(&first, first_round(), 4).into();
+    let reply = run.call(BYZANTINE, proposer, &request).unwrap().unwrap();
     assert!(reply.progress.votes.is_empty(), "a vote to expire a timely receipt");
     run.admit(0, first, command(Verdict::Expired).clone());
     run.play_direct(BOUND_MILLIS);
@@ -253,19 +253,19 @@ fn a_direct_promise_ends_the_rounds_of_the_log() {
     assert!(!run.members[0].engine.is_any_contested(), "the member expects no round from the log");
 }
 
-/// Runs `interruption` between the coordinator's choice of a vote and the sync. Returns its result, and whether the
-/// coordinator then signs the vote.
+/// Runs `interruption` between the proposer's choice of a vote and the sync. Returns its result, and whether the
+/// proposer then signs the vote.
 fn interrupt_a_vote(
     disabled_rule: Option<DisabledSafetyRule>,
     interruption: fn(&Run<'_>, usize) -> bool,
 ) -> (bool, bool) {
     let inputs = RunInputs::new(1);
     let mut run = exact_clock_run(&inputs, disabled_rule);
-    let (coordinator, request) = run.first_opening(&[Verdict::Withdrawn]);
-    let batch = run.begin_step(BYZANTINE, coordinator, &request).unwrap();
+    let (proposer, request) = run.first_opening(&[Verdict::Withdrawn]);
+    let batch = run.begin_step(BYZANTINE, proposer, &request).unwrap();
     assert!(batch.writes().any(|write| write.vote.is_some()));
-    let result = interruption(&run, coordinator);
-    (result, !run.finish_step(coordinator, request.exchange, batch).progress.votes.is_empty())
+    let result = interruption(&run, proposer);
+    (result, !run.finish_step(proposer, request.exchange, batch).progress.votes.is_empty())
 }
 
 fn sign_a_start_before_the_sync(disabled_rule: Option<DisabledSafetyRule>) {

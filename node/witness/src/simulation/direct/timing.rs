@@ -225,7 +225,7 @@ impl Run<'_> {
     }
 }
 
-/// Has enough mails that each member is likely to coordinate the first round of one.
+/// Has enough mails that each member is likely to be the first proposer of one.
 fn inputs_for(member_count: u8) -> RunInputs {
     let (world, faults) = (TestSigners::new(), usize::from(member_count - 1) / 3);
     let (commitment, shares) =
@@ -315,8 +315,8 @@ fn catching_up_on_one_statement_is_found() {
 }
 
 #[test]
-fn rounds_without_a_coordinator_are_found() {
-    assert_detected(DisabledSafetyRule::Coordinator, "misses its bound");
+fn rounds_without_a_proposer_are_found() {
+    assert_detected(DisabledSafetyRule::Proposer, "misses its bound");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! # Specification
 //!
-//! There are two verdicts and four members. The Byzantine one leads the log and coordinates every direct round: it may
+//! There are two verdicts and four members. The Byzantine one leads the log and proposes in every direct round: it may
 //! show any member any valid opening at any time, and its own vote, acknowledgement and share count for every leaf.
 //! Timers and receipts only restrict honest members, so the model leaves them out. A member may thus state any round
 //! that [`rules`] allows, whether or not an earlier one was opened.
@@ -97,7 +97,7 @@ impl Machine {
     /// The verdicts of the leaves that a member can be made to derive for this round.
     fn proposable(&self, state: &State, round: RoundIndex) -> Verdicts {
         let rules = &self.0;
-        if rules.number(round) == 1 || rules.is(Mutant::TrustedCoordinator) && rules.is_direct(round) {
+        if rules.number(round) == 1 || rules.is(Mutant::TrustedProposer) && rules.is_direct(round) {
             return VERDICTS.into_iter().collect();
         }
         let statement = |member: usize| {
@@ -261,7 +261,7 @@ fn each_mutant_of_direct_rounds_gives_two_tokens() {
     const DIRECT_ONLY: &[u32] = &[DIRECT, DIRECT + 7];
     for (mutant, rounds) in [
         (Mutant::TwoVotes, DIRECT_ONLY),
-        (Mutant::TrustedCoordinator, DIRECT_ONLY),
+        (Mutant::TrustedProposer, DIRECT_ONLY),
         (Mutant::StaleStatements, DIRECT_ONLY),
         (Mutant::TooFewStatements, DIRECT_ONLY),
         (Mutant::FallingPromise, DIRECT_ONLY),
@@ -298,7 +298,7 @@ fn skipped_and_equivocating_direct_rounds_are_reached() {
         state = run(&state, &|step| matches!(step, Step::State(_, 2)));
     }
     assert_eq!(machine.proposable(&state, 1), Verdicts::default(), "the skipped round is never opened");
-    assert_eq!(machine.proposable(&state, 2), VERDICTS.into_iter().collect(), "the coordinator has a choice");
+    assert_eq!(machine.proposable(&state, 2), VERDICTS.into_iter().collect(), "the proposer has a choice");
     state = run(&state, &|step| matches!(step, Step::Vote(_, (2, WITHDRAWN))));
     for _ in 0..2 {
         assert!(!machine.has_token(&state, WITHDRAWN), "the token needs a quorum's acknowledgements");

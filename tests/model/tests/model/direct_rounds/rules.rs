@@ -16,10 +16,10 @@ use crate::machine::state::{HONEST, Verdict};
 /// A rule that is broken. Wherever it can, a mutant leaves the log's rounds among themselves intact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mutant {
-    /// A member forgets its direct votes, so an equivocating coordinator gets two.
+    /// A member forgets its direct votes, so an equivocating proposer gets two.
     TwoVotes,
-    /// A member votes for the coordinator's leaf, without deriving it from the statements.
-    TrustedCoordinator,
+    /// A member votes for the proposer's leaf, without deriving it from the statements.
+    TrustedProposer,
     /// Statements for a skipped round open a later one.
     StaleStatements,
     /// The `f + 1` statements that make a member catch up also open the round.

@@ -1,4 +1,4 @@
-//! The Byzantine members in direct rounds: as drivers and coordinators here, and in their [`replies`]. They share their
+//! The Byzantine members in direct rounds: as drivers and proposers here, and in their [`replies`]. They share their
 //! keys, and all that they have seen.
 
 mod replies;
@@ -33,8 +33,8 @@ pub(in crate::simulation) enum Effect {
     RoundInflated,
     /// That promise has put the member ahead of all other honest ones.
     MemberStaggered,
-    /// An honest coordinator has picked a Byzantine opening.
-    CoordinatorPreempted,
+    /// An honest proposer has picked a Byzantine opening.
+    ProposerPreempted,
     /// Honest members have voted for two leaves of one round.
     VotesSplit,
     PostdatedLeafRefused,
@@ -367,7 +367,7 @@ impl Run<'_> {
         votes.into_iter().flat_map(BTreeMap::values).cloned().collect()
     }
 
-    /// Shows the victims an opening, the coordinator first. Returns the certificate that results, which stays hidden.
+    /// Shows the victims an opening, the proposer first. Returns the certificate that results, which stays hidden.
     fn propose(
         &mut self,
         exchange: ExchangeId,
@@ -376,9 +376,9 @@ impl Run<'_> {
         verdict: Option<Verdict>,
         equivocates: bool,
     ) -> Option<QuorumCertificate> {
-        let coordinator = usize::from(rules::coordinator(&exchange, round, self.members.len()));
+        let proposer = usize::from(rules::proposer(&exchange, round, self.members.len()));
         let (mut victims, mut proposal, mut voted_leaves) = (victims.to_vec(), None, Vec::<Leaf>::new());
-        victims.sort_by_key(|victim| *victim != coordinator);
+        victims.sort_by_key(|victim| *victim != proposer);
         for victim in victims {
             if proposal.is_none() || equivocates {
                 let mut openings = (0..8).filter_map(|_| self.false_opening(exchange, round, verdict));
@@ -396,8 +396,8 @@ impl Run<'_> {
             let has_voted = had_not_voted && vote_of(self).is_some();
             let is_postdated = leaf.time > self.members[victim].now(self.clock).clock.plus(self.skew());
             let could_vote =
-                is_answered && had_not_voted && (victim == coordinator || self.is_byzantine(coordinator));
-            self.direct.report.count(Effect::CoordinatorPreempted, has_voted && victim == coordinator);
+                is_answered && had_not_voted && (victim == proposer || self.is_byzantine(proposer));
+            self.direct.report.count(Effect::ProposerPreempted, has_voted && victim == proposer);
             self.direct.report.count(Effect::PostdatedLeafRefused, could_vote && is_postdated && !has_voted);
             voted_leaves.extend(has_voted.then_some(leaf));
         }

@@ -54,9 +54,8 @@ impl Run<'_> {
                 .report
                 .count(Effect::HiddenCertificateStated, statement.payload().certificate.is_some());
             reply.progress.statements.push(statement);
-            let is_coordinator =
-                usize::from(rules::coordinator(&exchange, round, self.members.len())) == byzantine;
-            if is_coordinator && let Some((opening, leaf)) = self.false_opening(exchange, round, None) {
+            let is_proposer = usize::from(rules::proposer(&exchange, round, self.members.len())) == byzantine;
+            if is_proposer && let Some((opening, leaf)) = self.false_opening(exchange, round, None) {
                 // Some honest members get another opening first.
                 self.propose(exchange, round, &self.honest()[..1], None, false);
                 reply.progress.votes.push(world.sign(byzantine, rules::vote(&world.view, leaf.hash(), 1)));

@@ -17,6 +17,7 @@ use tracing::warn;
 use super::{CHECK_INTERVAL, DirectRounds};
 use crate::host::{cores, ticker};
 use crate::signing::Error;
+use crate::signing::signature_replication::RepairFallback;
 use crate::store::IdPage;
 
 /// How many marked mails without a verdict are driven at a time, and how many for a repair.
@@ -48,7 +49,7 @@ impl DirectRounds {
         [undecided_slots, driver_slots]: &[Arc<Semaphore>; 2],
         retries: &Retries,
     ) -> Result<(), Error> {
-        let (store, mut next) = (self.witness().0.store(), Some(IdPage::FIRST));
+        let (store, mut next) = (self.witness().store(), Some(IdPage::FIRST));
         while let Some(from) = next {
             let page = cores::blocking(|| store.marked_mails(&from))?;
             for exchange in page.ids {
@@ -77,8 +78,13 @@ impl DirectRounds {
         Ok(())
     }
 
-    /// Drives a mail in the ledger whose proof the log does not complete, if a slot is free.
-    pub(in crate::signing) fn try_repair(&self, exchange: ExchangeId) {
+    /// Drives each mail in the ledger whose proof the log does not complete, if a slot is free.
+    pub(crate) fn repair_fallback(&self) -> RepairFallback {
+        let direct_rounds = self.clone();
+        Box::new(move |exchange| direct_rounds.try_repair(exchange))
+    }
+
+    fn try_repair(&self, exchange: ExchangeId) {
         if self.is_enabled()
             && let Ok(slot) = Arc::clone(&self.0.repair_slots).try_acquire_owned()
         {

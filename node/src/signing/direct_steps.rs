@@ -1,4 +1,4 @@
-//! The signing task's part: takes the steps for a batch of calls, syncs them, and only then replies.
+//! The signing task's part of direct rounds: takes the steps for a batch of calls, syncs them, and only then replies.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,34 +18,31 @@ use crate::signing::{Error, metrics};
 use crate::store;
 
 /// About this many calls of each member are in a batch, for which the log's entries wait.
-pub(in crate::signing) const QUEUED_STEPS_PER_MEMBER: usize = 16;
+pub(super) const QUEUED_STEPS_PER_MEMBER: usize = 16;
 
-pub(in crate::signing) struct StepRequest {
-    pub(super) call: Box<VerifiedCall>,
-    pub(super) is_clock_wrong: bool,
-    pub(super) reply_to: oneshot::Sender<Result<Box<PermittedReply>, Error>>,
-    pub(super) _permit: Arc<OwnedSemaphorePermit>,
+pub(crate) struct StepRequest {
+    pub(crate) call: Box<VerifiedCall>,
+    pub(crate) is_clock_wrong: bool,
+    pub(crate) reply_to: oneshot::Sender<Result<Box<PermittedReply>, Error>>,
+    pub(crate) _permit: Arc<OwnedSemaphorePermit>,
 }
 
 /// What the signing task shares with the other tasks of direct rounds.
-pub(in crate::signing) struct StepState {
-    pub(super) inbox: VoteInboxSender<StepRequest>,
-    pub(super) proof_waiters: QuorumCertificateWaiters,
-    pub(super) verdict_count: AtomicU64,
+pub(crate) struct StepState {
+    pub(crate) inbox: VoteInboxSender<StepRequest>,
+    pub(crate) proof_waiters: QuorumCertificateWaiters,
+    pub(crate) verdict_count: AtomicU64,
 }
 
 impl StepState {
-    pub(in crate::signing) fn new(inbox: VoteInboxSender<StepRequest>) -> Self {
+    pub(super) fn new(inbox: VoteInboxSender<StepRequest>) -> Self {
         Self { inbox, proof_waiters: QuorumCertificateWaiters::default(), verdict_count: AtomicU64::new(0) }
     }
 }
 
 impl SigningTask {
     /// Answers these calls, each paired with its caller. Fails only if the disk cannot be written.
-    pub(in crate::signing) async fn take_steps(
-        &self,
-        requests: Vec<(u16, StepRequest)>,
-    ) -> Result<(), Error> {
+    pub(super) async fn take_steps(&self, requests: Vec<(u16, StepRequest)>) -> Result<(), Error> {
         let mut requests: Vec<StepRequest> = requests.into_iter().map(|(_, request)| request).collect();
         while !requests.is_empty() {
             // A step must see what the previous one has stored for its mail.

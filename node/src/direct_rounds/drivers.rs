@@ -80,7 +80,7 @@ pub(super) struct DriverTask {
 impl Drop for DriverTask {
     fn drop(&mut self) {
         self.direct_rounds.0.running_drivers.lock().remove(&self.exchange);
-        self.direct_rounds.witness().0.direct_steps.proof_waiters.wake(&self.exchange);
+        self.direct_rounds.witness().direct_steps().proof_waiters.wake(&self.exchange);
     }
 }
 
@@ -139,7 +139,7 @@ impl DriverTask {
     /// Drives the mail, and returns whether it needs no further driver. `undecided_slot` is released as soon as there
     /// is a verdict, because a silent member prolongs the delivery.
     pub(super) async fn run(self, undecided_slot: Option<OwnedSemaphorePermit>) -> bool {
-        let (store, exchange) = (self.direct_rounds.witness().0.store(), &self.exchange);
+        let (store, exchange) = (self.direct_rounds.witness().store(), &self.exchange);
         let result = async {
             let is_done = Box::pin(self.drive(undecided_slot)).await?;
             if is_done && store.is_marked(exchange)? {

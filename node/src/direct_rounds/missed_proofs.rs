@@ -30,7 +30,7 @@ impl DirectRounds {
     pub(crate) async fn list_proofs(&self, caller: u16, from: ExchangeId) -> Result<IdPage, CallError> {
         let direct_rounds = self.clone();
         let list = move || {
-            let IdPage { ids, next } = direct_rounds.witness().0.store().mails_with_bundle_evidence(&from)?;
+            let IdPage { ids, next } = direct_rounds.witness().store().mails_with_bundle_evidence(&from)?;
             Ok::<_, Error>(IdPage { ids: direct_rounds.filter_by_token(ids, true)?, next })
         };
         Ok(self.run_for(caller, list).await??)
@@ -64,7 +64,7 @@ impl DirectRounds {
         join_all(members).await;
     }
 
-    pub(in crate::signing) async fn fetch_proofs_from(&self, member: u16) -> Result<(), String> {
+    pub(crate) async fn fetch_proofs_from(&self, member: u16) -> Result<(), String> {
         let (mut next, mut failures) = (Some(IdPage::FIRST), 0);
         let mut throttle = self.witness().ledger().background_throttle();
         while let Some(from) = next {

@@ -23,7 +23,7 @@ use crate::store::VerifiedThresholdSignature;
 
 /// The running drivers, and those with the requests that wait for one: for a party, for a source, and in total. A
 /// gateway is one source, and its mailing one party, so both get most.
-pub(in crate::signing) const DRIVER_LIMITS: QueueLimits = QueueLimits {
+pub(crate) const DRIVER_LIMITS: QueueLimits = QueueLimits {
     lane: RequestLimits { max_active: 160, capacity: 224 },
     group: RequestLimits { max_active: 192, capacity: 288 },
     total: RequestLimits { max_active: 256, capacity: 512 },

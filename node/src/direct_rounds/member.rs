@@ -8,17 +8,18 @@ use fairpost_witness::messages::advance::{self, AdvanceReply, AdvanceRequest};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
-use super::{DirectRounds, StepRequest};
+use super::DirectRounds;
 use crate::host::cores;
 use crate::host::fair_queue::{QueueLimits, RequestLimits};
 use crate::host::fair_semaphore::{FairSemaphore, spawn_blocking_with};
 use crate::members::CallFuture;
 use crate::signing::Error;
+use crate::signing::direct_steps::StepRequest;
 use crate::signing::engine::ROUND_TIME;
 use crate::store::LowDiskWritePolicy;
 
 /// More than an honest member has drivers.
-pub(in crate::signing) const MAX_CALLS_PER_MEMBER: usize = 512;
+pub(crate) const MAX_CALLS_PER_MEMBER: usize = 512;
 /// A call counts once against that limit for each of these, so that the limit bounds the memory too.
 const BYTES_PER_CALL: usize = 64 * 1024;
 /// The previous epoch gets as long to answer as before a vote in the log.
@@ -90,7 +91,7 @@ impl DirectRounds {
         // The queued step holds the permit too, or a caller could fill the queue with calls that it cancels.
         let permit = Arc::new(permit);
         let step = StepRequest { call, is_clock_wrong, reply_to, _permit: Arc::clone(&permit) };
-        self.witness().0.direct_steps.inbox.send(caller, step).await;
+        self.witness().direct_steps().inbox.send(caller, step).await;
         let PermittedReply { mut reply, share_permit } = *reply.await.map_err(|_| CallError::Stopped)??;
         if let Some(share_permit) = share_permit {
             let witness = self.witness().clone();

@@ -5,7 +5,6 @@
 //! | module | job |
 //! |---|---|
 //! | `member` | answers a driver's call, in the caller's fair queue |
-//! | `steps` | takes and syncs the steps for these calls, in the signing task |
 //! | `requests` | gives clients' requests their drivers, fairly |
 //! | `drivers` | runs a driver, at most one for each mail |
 //! | `evidence_budget` | bounds what all drivers keep of one member's replies |
@@ -13,7 +12,8 @@
 //! | `marked_mails` | drives the mails for which this member has signed something |
 //! | `missed_proofs` | fetches the proofs that this member has missed or lost |
 //!
-//! None of them does anything in a cluster that tolerates no Byzantine member.
+//! The signing task takes and syncs the steps for these calls (`signing::direct_steps`). None of this runs in a cluster
+//! that tolerates no Byzantine member.
 //!
 //! # Guarantees
 //!
@@ -30,7 +30,6 @@ mod marked_mails;
 mod member;
 mod missed_proofs;
 mod requests;
-mod steps;
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -49,16 +48,15 @@ pub(crate) use self::drivers::{LogResult, Submission};
 pub(crate) use self::log_stall::Arrival;
 pub(crate) use self::member::CallError;
 pub(crate) use self::requests::{DriverRequest, RequestEnd};
-pub(super) use self::steps::{QUEUED_STEPS_PER_MEMBER, StepRequest, StepState};
 #[cfg(test)]
-pub(super) use self::{member::MAX_CALLS_PER_MEMBER, requests::DRIVER_LIMITS};
-use super::signature_replication::ReplicationHandle;
-use super::voting_rounds::NewRoundTrigger;
-use super::{Error, SigningHandle};
+pub(crate) use self::{member::MAX_CALLS_PER_MEMBER, requests::DRIVER_LIMITS};
 use crate::host::cores;
 use crate::host::shutdown::wait_for_shutdown;
 use crate::ledger::DecidedMailRecord;
 use crate::members::PeerRpcClient;
+use crate::signing::signature_replication::ReplicationHandle;
+use crate::signing::voting_rounds::NewRoundTrigger;
+use crate::signing::{Error, SigningHandle};
 use crate::store::VerifiedThresholdSignature;
 
 /// Interval between the background tasks' checks for work.
@@ -132,7 +130,7 @@ impl DirectRounds {
 
     /// How many mails this server has helped to decide in direct rounds, since its start. `None` if it takes no part.
     pub(crate) fn verdict_count(&self) -> Option<u64> {
-        self.is_enabled().then(|| self.witness().0.direct_steps.verdict_count.load(Ordering::Relaxed))
+        self.is_enabled().then(|| self.witness().direct_steps().verdict_count.load(Ordering::Relaxed))
     }
 
     /// Waits until the mail is settled here. Only direct rounds wake this, so the caller waits for the log too.
@@ -140,7 +138,7 @@ impl DirectRounds {
         &self,
         exchange: &ExchangeId,
     ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Error> {
-        let waiter = self.witness().0.direct_steps.proof_waiters.register(*exchange);
+        let waiter = self.witness().direct_steps().proof_waiters.register(*exchange);
         loop {
             let mut notified = pin!(waiter.notified());
             notified.as_mut().enable();
