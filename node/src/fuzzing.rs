@@ -13,18 +13,16 @@ use fairpost_hostile::{Target, run};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, KeyId, Verdict};
 use fairpost_proto::log_entry::Command;
+use fairpost_witness::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
+use fairpost_witness::signing::persistent_state::{ReceiptArrivalRecord, StoredPaxosPromise};
+use fairpost_witness::signing::vote_tally::{CountedVote, Tally, VoteBitmap};
 use prost::Message;
 
 use crate::config::Config;
 use crate::keys::KeyShareFile;
-use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 use crate::signing;
 use crate::signing::misbehavior::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
-use crate::signing::store::{
-    Error as StoreError, ReceiptArrivalRecord, Store as WitnessStore, StoredPaxosPromise,
-    signature_counter_of,
-};
-use crate::signing::vote_tally::{CountedVote, Tally, VoteBitmap};
+use crate::signing::store::{Error as StoreError, Store as WitnessStore, signature_counter_of};
 use crate::state_machine::{IntakeError, SnapshotReader};
 use crate::store::{
     self, ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, MemberAndClusterId, MemoryBudget,

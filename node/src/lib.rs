@@ -3,8 +3,8 @@
 //!
 //! This crate is internal to `fairpostd`, and not a stable API.
 //!
-//! A request follows one path: [`api`] receives it, [`coordinator`] coordinates it, [`consensus`] orders it, [`ledger`]
-//! decides it, [`store`] persists it, and [`signing`] signs it. [`server`] wires the parts together, as set in
+//! A request follows one path: [`api`] receives it, [`coordinator`] coordinates it, [`consensus`] orders it, the
+//! witness decides it, [`store`] persists it, and [`signing`] signs it. [`server`] wires the parts together, as set in
 //! [`config`]. ARCHITECTURE.md has a table of all modules.
 
 pub mod api;

@@ -16,6 +16,7 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::Entry;
 use fairpost_proto::upgrade;
+use fairpost_witness::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition};
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use prost::Message as _;
@@ -33,7 +34,6 @@ use crate::consensus::state_machine_trait::{
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::stages::Stage;
-use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition};
 use crate::members::PeerRpcClient;
 use crate::store::{self, Ledger, SnapshotRecord};
 
@@ -114,7 +114,7 @@ impl LedgerStateMachine {
         };
         self.commit(position, membership, applied.as_ref()).await?;
         if let Some(applied) = &applied {
-            ledger::metrics::decided(&applied.outcomes);
+            crate::ledger::metrics::decided(&applied.outcomes);
         }
         Ok(ForwardResponse { results }.encode_to_vec().into())
     }

@@ -16,11 +16,12 @@ pub(crate) use fairpost_fixtures::members::{CREATED, LIFETIME, TestSigners, afte
 pub(crate) use fairpost_fixtures::people::Person;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::Entry;
+use fairpost_witness::ledger::apply;
+use fairpost_witness::signing::persistent_state::SigningState;
 
 pub(crate) use self::ledger::{LedgerMessages, MemoryLedger};
 use crate::keys::KeyShareFile;
-use crate::ledger::apply;
-use crate::signing::store::{SigningState, Store};
+use crate::signing::store::Store;
 use crate::store::{
     self, DataDir, Database, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, Writer,
 };

@@ -23,6 +23,7 @@ use fairpost_proto::proof_of_posting::PostingConfirmation;
 use fairpost_proto::request::Method;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_witness::keys::IdentityKey;
+use fairpost_witness::ledger::{DecidedMailRecord, RecordedMailOutcome};
 use fairpost_witness::records::is_erasable;
 use futures::stream::BoxStream;
 use tokio::task::unconstrained;
@@ -38,7 +39,6 @@ use super::error::{self, GrpcResult};
 use super::watch::WatchStreamLimiter;
 use crate::host::clock;
 use crate::host::trace_spans::{TARGET, step};
-use crate::ledger::{DecidedMailRecord, RecordedMailOutcome};
 use crate::signing;
 use crate::store::VerifiedThresholdSignature;
 

@@ -19,6 +19,10 @@ use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::log_entry::{self, Command, EntryHeader, NewRoundJustification};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::epoch::tenure::EpochResponsibleForMail;
+use fairpost_witness::ledger::{RecordedMailOutcome, voting_round};
+use fairpost_witness::messages::ReceivedVote;
+use fairpost_witness::messages::quorum_certificate::OWN;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
@@ -33,14 +37,11 @@ use crate::consensus::{MAX_SUSPICIONS, PeerLogComparison, PeerLogPosition, seque
 use crate::direct_rounds::CallError;
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::trace_spans::{self, TARGET, step};
-use crate::ledger::{EpochResponsibleForMail, RecordedMailOutcome, voting_round};
 use crate::members::VoteReceiver;
 use crate::members::wire_format::{
     self, MAX_ENTRIES_FROM_DISK, MAX_HEADERS_PER_CALL, check_count, encode_vote, parse_acknowledgement,
     parse_bundle, parse_vote,
 };
-use crate::messages::ReceivedVote;
-use crate::messages::quorum_certificate::OWN;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_stall::StallMonitor;
 use crate::signing::{self, SigningHandle};

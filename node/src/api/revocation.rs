@@ -7,13 +7,13 @@ use fairpost_proto::cert_chain::key_digests;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::{self, ApprovedRevocation};
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tracing::debug;
 
 use super::coordinator::RequestCoordinator;
 use super::error;
-use crate::ledger::MailOutcomeLookup as _;
 use crate::store::Ledger;
 
 /// How long to wait before a revocation is resubmitted.

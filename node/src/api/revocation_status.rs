@@ -3,11 +3,11 @@
 use fairpost_api::v1::revocations_server::Revocations;
 use fairpost_api::v1::{GetRevokedRequest, GetRevokedResponse, RevokedCertificate};
 use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use tonic::{Request, Response};
 
 use super::epoch_routing::{EpochRoutingTable, epoch_not_begun_error};
 use super::error::{self, GrpcResult};
-use crate::ledger::MailOutcomeLookup as _;
 
 pub struct RevocationsService {
     pub engines: EpochRoutingTable,

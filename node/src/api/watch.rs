@@ -36,6 +36,8 @@ use std::time::Duration;
 use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, Connection};
 use fairpost_api::v1::Outcome;
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_witness::epoch::tenure::EpochResponsibleForMail;
+use fairpost_witness::ledger::DecidedMailRecord;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use tokio::sync::watch;
@@ -53,7 +55,6 @@ use super::mail_requests::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::shutdown::wait_for_shutdown;
-use crate::ledger::{DecidedMailRecord, EpochResponsibleForMail};
 use crate::store::VerifiedThresholdSignature;
 
 /// The keepalive interval, at which "undecided" is repeated.

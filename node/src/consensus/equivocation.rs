@@ -54,6 +54,7 @@ fn conflicting_headers(stored_entry: &Entry, incoming_entry: &Entry) -> Option<[
 mod tests {
     use bytes::Bytes;
     use fairpost_proto::ids::Verdict;
+    use fairpost_witness::ledger::LedgerState;
     use openraft::CommittedLeaderId;
     use openraft::storage::RaftLogStorageExt as _;
 
@@ -61,7 +62,6 @@ mod tests {
     use super::super::tests::mocks::{fixed_clock, open};
     use super::super::types::{LogId, Proposal};
     use super::*;
-    use crate::ledger::LedgerState;
     use crate::store::{DatabaseKind, Writer};
     use crate::testing::{LedgerMessages, TestSigners, after};
 

@@ -17,9 +17,9 @@ use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::upgrade::ApprovedUpgrade;
 use fairpost_proto::voting_round::RoundChangeStatement;
+use fairpost_witness::ledger::{MailOutcomeLookup, voting_round};
 use tonic::Status;
 
-use crate::ledger::{MailOutcomeLookup, voting_round};
 use crate::members::error;
 
 /// The largest command that is probed: half of what fits into an entry.
@@ -153,12 +153,12 @@ fn check_evidence(
 
 #[cfg(test)]
 mod tests {
+    use fairpost_witness::ledger::CommandOutcome;
     use rand::seq::SliceRandom as _;
     use rand::{Rng as _, SeedableRng as _};
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
-    use crate::ledger::CommandOutcome;
     use crate::testing::{LIFETIME, MemoryLedger, TestSigners, after};
 
     #[test]

@@ -15,13 +15,13 @@ use fairpost_api::tls::ClientIpPrefix;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_witness::direct::Driver;
+use fairpost_witness::ledger::DecidedMailRecord;
 use tokio::time::sleep;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
 use super::{ClientQuotaKey, LATE_TOKEN_THRESHOLD, RequestCoordinator, VerifiedRequest, metrics};
 use crate::direct_rounds::{Arrival, DriverRequest, LogResult, RequestEnd, Submission};
-use crate::ledger::DecidedMailRecord;
 use crate::members::error;
 use crate::store::VerifiedThresholdSignature;
 

@@ -16,7 +16,9 @@ use std::time::Instant;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_witness::direct::Driver;
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use fairpost_witness::messages::advance::AdvanceReply;
+use fairpost_witness::signing::engine::ClockReading;
 use futures::future::{BoxFuture, Fuse, FusedFuture as _, FutureExt as _};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -25,9 +27,7 @@ use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
 use super::{Arrival, DirectRounds};
-use crate::ledger::MailOutcomeLookup as _;
 use crate::signing::Error;
-use crate::signing::engine::ClockReading;
 
 /// The log's answer to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fairpost_witness::direct::{InvalidMessage, PermittedReply, VerifiedCall};
 use fairpost_witness::messages::advance::{self, AdvanceReply, AdvanceRequest};
+use fairpost_witness::signing::engine::ROUND_TIME;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -15,7 +16,6 @@ use crate::host::fair_semaphore::{FairSemaphore, spawn_blocking_with};
 use crate::members::CallFuture;
 use crate::signing::Error;
 use crate::signing::direct_steps::StepRequest;
-use crate::signing::engine::ROUND_TIME;
 use crate::store::LowDiskWritePolicy;
 
 /// More than an honest member has drivers.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit};
 use fairpost_proto::ids::{ExchangeId, KeyId};
+use fairpost_witness::ledger::{DecidedMailRecord, MailOutcomeLookup as _};
 use tokio::sync::oneshot;
 use tokio::time::sleep_until;
 
@@ -17,7 +18,6 @@ use super::drivers::DriverHandle;
 use super::{Arrival, DirectRounds, Submission};
 use crate::host::fair_queue::{QueueLimits, RequestLimits};
 use crate::host::fair_semaphore::FairSemaphore;
-use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _};
 use crate::signing::Error;
 use crate::store::VerifiedThresholdSignature;
 

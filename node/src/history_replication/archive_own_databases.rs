@@ -10,16 +10,16 @@ use std::{io, iter};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{Entry, VerdictRecord, VoteRecord};
 use fairpost_proto::ids::Timestamp;
+use fairpost_witness::ledger::AppliedEntryRecord;
+use fairpost_witness::signing::vote_tally::Tally;
 use tracing::info;
 
 use super::{Error, HistoryReplicator};
 use crate::consensus::RaftHandle;
 use crate::host::background_work;
-use crate::ledger::AppliedEntryRecord;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::signing::unlogged_proofs::UnloggedProofs;
-use crate::signing::vote_tally::Tally;
 use crate::signing::{self, signature_replication};
 use crate::store::{
     self, AppendPolicy, ArchivedLogEntry, Database, EpochImportStatus, Ledger, StoredVerdictRecord,

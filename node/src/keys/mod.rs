@@ -17,7 +17,6 @@ use std::sync::Arc;
 use fairpost_proto::threshold_signing::PolynomialCommitment;
 use fairpost_witness::keys::GuardedShare;
 
-pub use crate::messages::signer;
 pub use key_share_backup::{BackupKey, EncryptedKeyShareBackup};
 pub use key_share_file::{Error, KeyShareFile};
 pub use missing_database_check::expect_data;

@@ -4,9 +4,8 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_witness::epoch::tenure::Tenure;
-pub use fairpost_witness::epoch::tenure::{
-    EpochEndTime, EpochResponsibleForMail, HandoverStage, InheritedMailStatus, created,
+use fairpost_witness::epoch::tenure::{
+    EpochResponsibleForMail, HandoverStage, InheritedMailStatus, Tenure, created,
 };
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -120,6 +119,8 @@ impl EpochTimeRange {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_witness::epoch::tenure::EpochEndTime;
+
     use super::*;
     use crate::testing::{CREATED, TestSigners, after};
 

@@ -1,8 +1,7 @@
 //! The ledger's metrics.
 
+use fairpost_witness::ledger::{CommandOutcome, LedgerState};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
-
-use super::{CommandOutcome, LedgerState};
 
 /// The values of the label `outcome`.
 const OUTCOMES: [&str; 10] = [

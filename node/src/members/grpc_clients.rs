@@ -26,7 +26,10 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::{ClientCommand, Command, EntryHeader};
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::ledger::UnverifiedSnapshotMetadata;
 use fairpost_witness::messages::advance::AdvanceReply;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
+use fairpost_witness::messages::{EVIDENCE, NewVotingRoundReply, ReceivedVote};
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -39,10 +42,8 @@ use super::MemberChannel;
 use super::send_queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
 use super::{CallFuture, PeerRpcClient, VoteReceiver, links, wire_format};
 use crate::host::trace_spans::RemoteSpanContext;
-use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::messages::{
-    EVIDENCE, NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedThresholdSignature,
-    SignatureShareReply, SignatureShareRequestError, TOKENS,
+    ReplicatedThresholdSignature, SignatureShareReply, SignatureShareRequestError, TOKENS,
 };
 use crate::store::IdPage;
 

@@ -19,16 +19,15 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::EntryHeader;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::ledger::UnverifiedSnapshotMetadata;
 use fairpost_witness::messages::advance::AdvanceReply;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
+use fairpost_witness::messages::{NewVotingRoundReply, ReceivedVote};
 use futures::future::BoxFuture;
 
 pub use self::grpc_clients::{EpochChannel, Error, MemberClients, for_epoch};
 pub use self::reply_budget::MemberChannel;
-use crate::ledger::UnverifiedSnapshotMetadata;
-use crate::messages::{
-    NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedThresholdSignature,
-    SignatureShareReply, SignatureShareRequestError,
-};
+use crate::messages::{ReplicatedThresholdSignature, SignatureShareReply, SignatureShareRequestError};
 use crate::store::IdPage;
 
 /// Receives the votes and acknowledgements that other members return.

@@ -14,6 +14,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{self, SignatureShare, Token};
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::messages::ReceivedVote;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -26,9 +27,7 @@ use super::grpc_clients::{
 };
 use super::{VoteReceiver, wire_format};
 use crate::host::trace_spans::{self, RemoteSpanContext};
-use crate::messages::{
-    PartialOrFullSignature, ReceivedVote, SignatureShareReply, SignatureShareRequestError,
-};
+use crate::messages::{PartialOrFullSignature, SignatureShareReply, SignatureShareRequestError};
 
 const MAX_VOTES_PER_MESSAGE: usize = 1024;
 const MAX_SHARES_PER_CALL: usize = 256;

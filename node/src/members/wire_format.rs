@@ -8,10 +8,12 @@ use fairpost_proto::log_entry;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::messages::ReceivedVote;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 use tonic::Status;
 
 use super::error;
-use crate::messages::{QuorumCertificateBundle, ReceivedVote, ReplicatedThresholdSignature};
+use crate::messages::ReplicatedThresholdSignature;
 
 /// Maximum number of entries whose votes are read from disk for one response. Proving and signing them again ties up a
 /// thread.

@@ -3,11 +3,6 @@
 
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{SignatureShare, Token};
-pub use fairpost_witness::messages::{
-    EVIDENCE, NewVotingRoundReply, ReceivedVote, quorum_certificate, signer,
-};
-
-pub use self::quorum_certificate::QuorumCertificateBundle;
 
 /// Maximum number of tokens sent or requested in one call.
 pub const TOKENS: usize = 500;

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 use fairpost_proto::ids::ExchangeId;
 use fairpost_witness::epoch::claims::KeptMails;
+use fairpost_witness::signing::persistent_state::PreviousEpochMailState;
 use tracing::{info, warn};
 
 use super::claims_file::{self, ClaimsFile};
@@ -24,7 +25,6 @@ use crate::reconfiguration::boundary::Boundary;
 use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
 use crate::reconfiguration::revocations::list_file;
 use crate::server::Error;
-use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::signing::store::{Store, previous_epoch};
 use crate::store::{
     self, Database, DatabaseKind, Durability, MemoryBudget, WriteOps, Writer, WriterHandle, damage,

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use anyhow::Error;
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
+use fairpost_witness::ledger::{MailOutcomeLookup as _, RecordedMailOutcome};
 use fairpost_witness::records::is_erasable;
 use metrics::{counter, describe_counter};
 use tokio::sync::watch;
@@ -34,7 +35,6 @@ use tracing::{info, warn};
 
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::{clock, ticker};
-use crate::ledger::{MailOutcomeLookup as _, RecordedMailOutcome};
 use crate::signing;
 use crate::store::{LastSecureDeletion, Ledger};
 

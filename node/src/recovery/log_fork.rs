@@ -8,7 +8,7 @@
 //!
 //! 1. **Detect.** Entries that do not follow the local log raise [`LogDivergenceNotifier`]. The witness compares the
 //!    others' signatures, queries those that are ahead, and finds that more than `f` have a different log
-//!    (`signing::engine::log_fork_detection`).
+//!    (the witness's `log_fork_detection`).
 //! 2. **Plan** ([`plan`]). The server syncs the ledger, and then records the truncation point: its last checkpoint, the
 //!    last entry whose log root a quorum has signed. It then restarts, within limits (`restart_limit`).
 //!    If a snapshot replaces the ledger meanwhile, there is nothing to truncate; and it never truncates past a
@@ -64,6 +64,7 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
+use fairpost_witness::ledger::{MailOutcomeLookup as _, voting_round};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
@@ -72,7 +73,6 @@ use tracing::{debug, info, warn};
 
 use crate::consensus::LogStore;
 use crate::host::clock;
-use crate::ledger::{MailOutcomeLookup as _, voting_round};
 use crate::signing::store::{ForkedLogEntry, Store};
 use crate::store::Ledger;
 

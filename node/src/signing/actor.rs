@@ -9,11 +9,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use fairpost_witness::keys::IdentityKey;
+use fairpost_witness::messages::ReceivedVote;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
+use fairpost_witness::signing::engine::{
+    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, PARTED_TIME, ROUND_TIME,
+    RateLimitedWarning, SignedMessageRebuilder, SigningEngine, SigningRequestKind, VOTED_TOGETHER,
+};
+use fairpost_witness::signing::metrics::set_share_usable;
+use fairpost_witness::signing::persistent_state::SigningState;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -25,20 +33,13 @@ use tracing::{debug, error, info, warn};
 use super::actor_handle::SigningHandle;
 use super::direct_steps::{QUEUED_STEPS_PER_MEMBER, StepRequest, StepState};
 use super::disk_storage::{DiskStorage, Error, LocalRaftLog};
-use super::engine::{
-    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, PARTED_TIME, ROUND_TIME,
-    RateLimitedWarning, SignedMessageRebuilder, SigningEngine, VOTED_TOGETHER,
-};
 use super::inbox::{VoteInbox, VoteInboxSender, inbox};
 use super::log_divergence::LogDivergenceNotifier;
+use super::misbehavior;
 use super::own_shares::OwnShares;
-use super::persistent_state::SigningState;
-use super::quorum_certificate::QuorumCertificateBundle;
-use super::refusals::{RecentRefusalsToSign, SigningRequestKind};
+use super::refusals::RecentRefusalsToSign;
 use super::store::Store;
-use super::vote_tally::ReceivedVote;
 use super::wait_for_vote_quorum::QuorumCertificateWaiters;
-use super::{metrics, misbehavior};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::stages::Stage;
@@ -81,7 +82,7 @@ pub struct Options {
 pub(super) struct NewVotingRoundRequest {
     pub(super) exchange: ExchangeId,
     pub(super) round: VotingRound,
-    pub(super) reply_to: oneshot::Sender<Result<Cose<RoundChangeStatement>, Error>>,
+    pub(super) reply_to: oneshot::Sender<Result<Signed<RoundChangeStatement>, Error>>,
 }
 
 /// A certificate bundle to store, and the channel that is notified once it is durable.
@@ -103,7 +104,7 @@ pub(super) struct SharedEngine {
     /// The last entry all of whose leaves are certified.
     pub(super) certified_sequence: watch::Sender<u64>,
     pub(super) vote_inbox: VoteInboxSender<ReceivedVote>,
-    pub(super) ack_inbox: VoteInboxSender<Cose<QuorumCertificateAck>>,
+    pub(super) ack_inbox: VoteInboxSender<Signed<QuorumCertificateAck>>,
     pub(super) statement_requests: mpsc::Sender<NewVotingRoundRequest>,
     pub(super) bundle_requests: mpsc::Sender<StoreQuorumCertRequest>,
     pub(super) direct_steps: StepState,
@@ -218,7 +219,7 @@ impl SharedEngine {
 pub struct SigningTask {
     pub(super) shared: Arc<SharedEngine>,
     vote_inbox: VoteInbox<ReceivedVote>,
-    ack_inbox: VoteInbox<Cose<QuorumCertificateAck>>,
+    ack_inbox: VoteInbox<Signed<QuorumCertificateAck>>,
     statement_requests: mpsc::Receiver<NewVotingRoundRequest>,
     bundle_requests: mpsc::Receiver<StoreQuorumCertRequest>,
     step_inbox: VoteInbox<StepRequest>,
@@ -295,7 +296,7 @@ impl SigningTask {
             truncate_to: options.back,
             log_throttle: LogThrottle::default(),
         });
-        metrics::share_usable(shared.engine(|engine| engine.may_sign()));
+        set_share_usable(shared.engine(|engine| engine.may_sign()));
         let handle = SigningHandle::new(Arc::clone(&shared));
         (Self { shared, vote_inbox, ack_inbox, statement_requests, bundle_requests, step_inbox }, handle)
     }
@@ -517,7 +518,7 @@ impl SigningTask {
     /// Counts acknowledgements, each paired with its sender. Returns the senders of any that no honest member sends.
     pub(super) async fn count_acknowledgements(
         &self,
-        acknowledgements: Vec<(u16, Cose<QuorumCertificateAck>)>,
+        acknowledgements: Vec<(u16, Signed<QuorumCertificateAck>)>,
     ) -> Result<BTreeSet<u16>, Error> {
         let (mut quorums, mut forgers) = (Vec::new(), BTreeSet::new());
         for (from, acknowledgement) in acknowledgements {

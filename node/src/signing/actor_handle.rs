@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
@@ -15,7 +15,17 @@ use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use fairpost_witness::epoch::next_view::SignedNextConfig;
 use fairpost_witness::keys::{GuardedShare, IdentityKey, Permit};
-use fairpost_witness::signing::engine::{SignedMessageRebuilder, SigningEngine};
+use fairpost_witness::ledger::{
+    AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome,
+};
+use fairpost_witness::messages::ReceivedVote;
+use fairpost_witness::messages::quorum_certificate::{OWN, QuorumCertificateBundle};
+use fairpost_witness::signing::engine::{
+    DisputedMailSortKey, MemberIdentity, SignedMessageRebuilder, SigningEngine, Storage as _,
+};
+use fairpost_witness::signing::persistent_state::{ReceiptArrivalRecord, SigningState, UndecidedMailState};
+use fairpost_witness::signing::safety_rules::{self, MerkleTreeHead};
+use fairpost_witness::signing::vote_tally::Tally;
 use tokio::sync::{MutexGuard, oneshot, watch};
 use tokio::time::timeout;
 use tracing::debug;
@@ -23,17 +33,11 @@ use tracing::debug;
 use super::actor::{NewVotingRoundRequest, SharedEngine};
 use super::direct_steps::StepState;
 use super::disk_storage::{DiskStorage, Error};
-use super::engine::{DisputedMailSortKey, MemberIdentity, Storage as _};
 use super::misbehavior;
 use super::own_shares::OwnShares;
-use super::persistent_state::{ReceiptArrivalRecord, SigningState, UndecidedMailState};
-use super::quorum_certificate::{OWN, QuorumCertificateBundle};
 use super::refusals::RefusalRecord;
-use super::safety_rules::{self, MerkleTreeHead};
 use super::store::{MailIndex, Store};
-use super::vote_tally::{ReceivedVote, Tally};
 use crate::keys::{self, Passphrase};
-use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome};
 use crate::store::{IdPage, Ledger, VerifiedThresholdSignature, damage};
 
 #[derive(Debug, thiserror::Error)]
@@ -276,7 +280,7 @@ impl SigningHandle {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Cose<RoundChangeStatement>, Error> {
+    ) -> Result<Signed<RoundChangeStatement>, Error> {
         self.0.storage().query_previous_epoch(exchange).await;
         let (reply_to, response) = oneshot::channel();
         let request = NewVotingRoundRequest { exchange: *exchange, round, reply_to };
@@ -304,7 +308,7 @@ impl SigningHandle {
         &self,
         from: u16,
         votes: Vec<ReceivedVote>,
-        acknowledgements: Vec<Cose<QuorumCertificateAck>>,
+        acknowledgements: Vec<Signed<QuorumCertificateAck>>,
     ) {
         for vote in votes {
             self.0.vote_inbox.send(from, vote).await;
@@ -325,7 +329,7 @@ impl SigningHandle {
 
     /// Queues acknowledgements from member `from`. They are verified before they count, and dropped if the queue is
     /// full.
-    pub fn receive_acknowledgements(&self, from: u16, acknowledgements: Vec<Cose<QuorumCertificateAck>>) {
+    pub fn receive_acknowledgements(&self, from: u16, acknowledgements: Vec<Signed<QuorumCertificateAck>>) {
         for acknowledgement in acknowledgements {
             if !self.0.ack_inbox.try_send(from, acknowledgement) {
                 debug!(
@@ -382,7 +386,7 @@ impl SigningHandle {
     }
 
     /// Records a statement for rollback detection, if it is its author's latest signed message.
-    pub fn note(&self, statement: &Cose<RoundChangeStatement>) -> Result<(), Error> {
+    pub fn note(&self, statement: &Signed<RoundChangeStatement>) -> Result<(), Error> {
         self.0.engine(|engine| engine.note_statement(statement))
     }
 
@@ -529,7 +533,7 @@ impl SigningHandle {
         self.0.storage().last_chosen()
     }
 
-    /// See [`Store::find_truncated_entries`](super::store::Store::find_truncated_entries).
+    /// See [`Store::find_truncated_entries`].
     pub(crate) fn truncated_until(&self) -> u64 {
         self.0.store().truncated_until()
     }
@@ -561,7 +565,7 @@ impl SigningHandle {
     }
 
     /// The acknowledgements of an entry's leaves, from memory or else from disk.
-    pub fn acknowledgements(&self, sequence: u64) -> Result<Vec<Cose<QuorumCertificateAck>>, Error> {
+    pub fn acknowledgements(&self, sequence: u64) -> Result<Vec<Signed<QuorumCertificateAck>>, Error> {
         if let Some(cached_acknowledgements) = self.0.engine(|engine| engine.held_acknowledgements(sequence))
         {
             return Ok(cached_acknowledgements);

@@ -15,7 +15,8 @@
 //! shares are discarded, their senders blamed, and others asked.
 //!
 //! If too few members give a share, the certificate is sent once to those that have none, have one for a different
-//! verdict, or do not answer ([`super::quorum_certificate`]). Their own logs may never contain it.
+//! verdict, or do not answer ([`fairpost_witness::messages::quorum_certificate`]). Their own logs may never
+//! contain it.
 //!
 //! Every new token is replicated to the other members ([`signature_replication`]).
 //!
@@ -48,6 +49,8 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::RoundChangeStatement;
+use fairpost_witness::ledger::{DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome};
+use fairpost_witness::signing::safety_rules::RefusalToSign;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -55,7 +58,6 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{Instrument as _, debug};
 
-use super::safety_rules::RefusalToSign;
 use super::{
     Error as WitnessError, SigningHandle as Witness, combine_signature_shares, misbehavior,
     signature_replication,
@@ -63,7 +65,6 @@ use super::{
 use crate::host::fair_semaphore::spawn_blocking_with;
 use crate::host::keyed_lock::KeyedLock;
 use crate::host::trace_spans::step;
-use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome};
 use crate::members::PeerRpcClient;
 use crate::messages::{PartialOrFullSignature, SignatureShareReply, SignatureShareRequestError};
 use crate::store::{self, Ledger, VerifiedThresholdSignature};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
@@ -15,21 +15,21 @@ use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use fairpost_witness::direct::DirectStorage;
 use fairpost_witness::epoch::revocations::RevocationsInForce;
-use fairpost_witness::epoch::tenure::Tenure;
-
-use super::engine::{SigningDisabledError, Storage};
-use super::log_divergence::LogDivergenceNotifier;
-use super::persistent_state::{
+use fairpost_witness::epoch::tenure::{InheritedMailStatus, Tenure};
+use fairpost_witness::ledger::{
+    AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome,
+};
+use fairpost_witness::signing::engine::{SigningDisabledError, Storage};
+use fairpost_witness::signing::persistent_state::{
     PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord,
     StoredPaxosPromise,
 };
-use super::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
+use fairpost_witness::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
+use fairpost_witness::signing::vote_tally::CountedVote;
+
+use super::log_divergence::LogDivergenceNotifier;
 use super::store::{self, Store};
-use super::vote_tally::CountedVote;
 use super::wait_for_vote_quorum::QuorumCertificateWaiters;
-use crate::ledger::{
-    AppliedEntryRecord, DecidedMailRecord, InheritedMailStatus, MailOutcomeLookup as _, RecordedMailOutcome,
-};
 use crate::store::Ledger;
 
 /// Why there is no share or certificate.
@@ -203,7 +203,7 @@ impl Storage for DiskStorage {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Vec<Cose<QuorumCertificateAck>>, Error> {
+    ) -> Result<Vec<Signed<QuorumCertificateAck>>, Error> {
         Ok(self.store.acknowledgements(exchange, round)?)
     }
 
@@ -257,10 +257,10 @@ impl Storage for DiskStorage {
     fn is_revoked_in_ledger(
         &self,
         verdict: Verdict,
-        nro: &Cose<Nro>,
+        nro: &Signed<Nro>,
         evidence: Option<&[u8]>,
     ) -> Result<bool, Self::Error> {
-        Ok(crate::ledger::revoked(&self.ledger, &[], verdict, nro, evidence)?.is_some())
+        Ok(fairpost_witness::ledger::revoked(&self.ledger, &[], verdict, nro, evidence)?.is_some())
     }
 
     fn edition(&self) -> u64 {

@@ -3,7 +3,6 @@
 use fairpost_proto::cluster_config::View;
 use fairpost_witness::ledger::AppliedEntryRecord;
 use fairpost_witness::messages::ReceivedVote;
-pub use fairpost_witness::signing::log_checkpoint::signers;
 use fairpost_witness::signing::log_checkpoint::tally;
 
 /// Encodes the valid votes on the log's last block, to be stored with the log. A server that installed the snapshot can

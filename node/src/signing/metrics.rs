@@ -1,11 +1,11 @@
 //! The witness's metrics.
 
-pub(super) use fairpost_witness::signing::metrics::share_usable;
+use fairpost_witness::signing::metrics::set_share_usable;
+use fairpost_witness::signing::persistent_state::SigningState;
+use fairpost_witness::signing::safety_rules::RefusalToSign;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
 use super::actor_handle::SigningHandle;
-use super::persistent_state::SigningState;
-use super::safety_rules::RefusalToSign;
 
 /// The states of this node's key share: the values of the label `state`.
 const STATES: [&str; 4] = ["working", "waiting", "closed", "used_up"];
@@ -40,7 +40,7 @@ impl SigningHandle {
         for label in STATES {
             gauge!("fairpost_share_state", "state" => label).set(if label == state { 1.0 } else { 0.0 });
         }
-        share_usable(self.may_sign());
+        set_share_usable(self.may_sign());
         gauge!("fairpost_exchanges_undecided").set(self.uncertified() as f64);
         gauge!("fairpost_oldest_undecided_seconds")
             .set(self.longest_uncertified().unwrap_or_default().as_secs_f64());

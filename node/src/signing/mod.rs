@@ -23,11 +23,6 @@ mod voting_round_validation;
 pub mod voting_rounds;
 mod wait_for_vote_quorum;
 
-pub use engine::DisputedMailSortKey;
-pub(crate) use fairpost_witness::signing::engine;
-pub use fairpost_witness::signing::{persistent_state, rollback_detection, safety_rules, vote_tally};
-
-pub use crate::messages::{ReceivedVote, quorum_certificate};
 pub use actor_handle::SigningHandle;
 pub use disk_storage::{Error, LocalRaftLog};
 pub use log_divergence::LogDivergenceNotifier;

@@ -10,11 +10,11 @@ use std::collections::VecDeque;
 
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_witness::signing::engine::SigningRequestKind;
+use fairpost_witness::signing::safety_rules::RefusalToSign;
 use parking_lot::Mutex;
 
-pub use super::engine::SigningRequestKind;
 use super::metrics;
-use super::safety_rules::RefusalToSign;
 
 /// The maximum number of refusals that are retained.
 pub const KEPT: usize = 256;

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use fairpost_proto::cbor::{self, Reader, Writer};
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -50,20 +50,20 @@ use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::ledger::{AppliedEntryRecord, read_field_count, read_place, read_time};
+use fairpost_witness::signing::persistent_state::{
+    PersistedVoteBatch, QuorumCertificateLocation, ReceiptArrivalRecord, SigningState, StoredPaxosPromise,
+    name,
+};
+use fairpost_witness::signing::rollback_detection::{LatestSignatures, SignedMessageWithCounter};
+use fairpost_witness::signing::safety_rules::{MerkleTreeHead, PriorSignatures};
+use fairpost_witness::signing::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use parking_lot::Mutex;
 use rand::RngCore as _;
 use tokio::sync::Notify;
 
-pub use super::persistent_state::{
-    PersistedVoteBatch, QuorumCertificateLocation, ReceiptArrivalRecord, SigningState, StoredPaxosPromise,
-    name,
-};
-use super::rollback_detection::{LatestSignatures, SignedMessageWithCounter};
-use super::safety_rules::{MerkleTreeHead, PriorSignatures};
-use super::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use crate::host::background_work::BackgroundThrottle;
 use crate::keys::{self, KeyShareProvider};
-use crate::ledger::{AppliedEntryRecord, read_field_count, read_time};
 use crate::store::stored_votes::{
     ACKNOWLEDGEMENTS, BUNDLE_CERTIFICATES, BUNDLE_EVIDENCE, CERTIFICATES, MalformedVoteRecord,
     certificate_key, parse_acknowledgements, parse_votes, round_key,
@@ -447,7 +447,7 @@ impl Store {
                 Some(forked_log_entries::read_client_command(&value)?.nro)
             };
             if let Some(nro) = nro {
-                let nro = Cose::<Nro>::parse(&nro).map_err(|error| Error::Damaged(error.to_string()))?;
+                let nro = Signed::<Nro>::parse(&nro).map_err(|error| Error::Damaged(error.to_string()))?;
                 let terms = &nro.payload().terms;
                 deadlines.push((terms.exchange(), terms.expires));
             }
@@ -620,7 +620,7 @@ impl Store {
         reader.array_of("a quorum certificate's log position", 3, "3")?;
         let sequence = reader.uint()?;
         let entry = Digest::new(reader.bytes32("the log entry's digest")?);
-        let leaf_index = crate::ledger::read_place(&mut reader)?;
+        let leaf_index = read_place(&mut reader)?;
         reader.finish()?;
         Ok(Some(QuorumCertificateLocation { round, sequence, entry, place: leaf_index }))
     }
@@ -688,7 +688,7 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Vec<Cose<QuorumCertificateAck>>, Error> {
+    ) -> Result<Vec<Signed<QuorumCertificateAck>>, Error> {
         let Some(bytes) = self.database.get_or_salvage(ACKNOWLEDGEMENTS, round_key(exchange, round))? else {
             return Ok(Vec::new());
         };
@@ -698,7 +698,7 @@ impl Store {
     /// Atomically syncs a quorum's acknowledgements for each of these exchanges and rounds.
     pub async fn put_acknowledgements(
         &self,
-        quorums: &[(ExchangeId, VotingRound, Vec<Cose<QuorumCertificateAck>>)],
+        quorums: &[(ExchangeId, VotingRound, Vec<Signed<QuorumCertificateAck>>)],
     ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (exchange, round, acknowledgements) in quorums {
@@ -738,7 +738,7 @@ impl Store {
     }
 }
 
-fn write_acknowledgements(acknowledgements: &[Cose<QuorumCertificateAck>]) -> Vec<u8> {
+fn write_acknowledgements(acknowledgements: &[Signed<QuorumCertificateAck>]) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.array(acknowledgements.len());
     for acknowledgement in acknowledgements {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use fairpost_witness::records::is_erasable;
 
 use super::{Error, SigningHandle};
-use crate::ledger::MailOutcomeLookup as _;
 use crate::store::Ledger;
 
 /// The exchanges of these proofs by cursor, in the order of the history store.

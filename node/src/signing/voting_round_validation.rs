@@ -14,11 +14,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::log_entry::{self, Command, Entry, NewRoundJustification};
+use fairpost_witness::ledger::voting_round;
+use fairpost_witness::messages::signer::signed_by;
 use tokio::sync::mpsc;
 
 use super::misbehavior;
-use crate::ledger::voting_round;
-use crate::messages::signer::signed_by;
 
 /// Blames the signer of each incoming entry that contains an invalid round opening. Never returns.
 pub(super) async fn check_entries(

@@ -13,7 +13,7 @@
 //! # Guarantees
 //!
 //! - Statements from a quorum of honest members determine a leaf. Members give them only if something could decide the
-//!   exchange ([`super::safety_rules::may_state`]), and the set is chosen so that no single clock or missing piece
+//!   exchange (`safety_rules::may_state`), and the set is chosen so that no single clock or missing piece
 //!   spoils it (`honest_statements_always_make_a_leaf`), even if an X.509 certificate expires between them
 //!   (`where_a_certificate_ends_between_two_statements_the_exchange_expires`). Neither does invalid evidence
 //!   (`invalid_evidence_does_not_displace_valid_evidence`), or a Byzantine member that knows the expiry time
@@ -34,7 +34,9 @@ use bytes::Bytes;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::Command;
-pub use fairpost_witness::signing::round_opening::{CollectedPaxosPromises, assemble};
+use fairpost_witness::ledger::MailOutcomeLookup as _;
+use fairpost_witness::messages::NewVotingRoundReply;
+use fairpost_witness::signing::round_opening::CollectedPaxosPromises;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::{mpsc, watch};
@@ -45,9 +47,7 @@ use super::collect_signature_shares::SignatureShareCollector;
 use super::{metrics, voting_round_validation};
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::ticker;
-use crate::ledger::MailOutcomeLookup as _;
 use crate::members::PeerRpcClient;
-use crate::messages::NewVotingRoundReply;
 use crate::signing;
 use scheduler::RoundScheduler;
 

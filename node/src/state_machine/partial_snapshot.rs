@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairpost_witness::ledger::{AppliedEntryRecord, LedgerPosition, RebuildProgress};
 use parking_lot::Mutex;
 use tokio::runtime;
 
-use crate::ledger::{AppliedEntryRecord, LedgerPosition, RebuildProgress};
 use crate::store::StagedLedger;
 
 /// How long a partial snapshot is kept, since the disk may be short of space.

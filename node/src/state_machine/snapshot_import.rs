@@ -38,6 +38,11 @@ use bytes::Bytes;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
+use fairpost_witness::ledger::{
+    self, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState,
+    MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotMetadata, VerifiedLogEntry,
+};
+use fairpost_witness::messages::ReceivedVote;
 use fairpost_witness::quorums::{TooFew, check_snapshot_history, check_snapshot_log};
 use metrics::{counter, describe_counter};
 use tokio::runtime;
@@ -46,12 +51,8 @@ use tokio::time::Instant;
 use super::partial_snapshot::{PartialLedger, PartialSnapshot};
 use crate::consensus::state_machine_trait::{self, AppliedPosition, SnapshotRecords};
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{
-    self, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState,
-    MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotMetadata, VerifiedLogEntry,
-};
 use crate::members::PeerRpcClient;
-use crate::signing::{ReceivedVote, log_checkpoint};
+use crate::signing::log_checkpoint;
 use crate::store::{self, Ledger, RestoredLedger, StagedLedger};
 
 pub(super) const BLOCK_RECORD: u8 = 1;

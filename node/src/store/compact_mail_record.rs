@@ -21,8 +21,9 @@ use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
-
-use crate::ledger::{DecidedMailRecord, Error, RecordedMailOutcome, read_field_count, read_place, read_time};
+use fairpost_witness::ledger::{
+    DecidedMailRecord, Error, RecordedMailOutcome, read_field_count, read_place, read_time,
+};
 
 /// No message has more parts than bytes. Older records may have a part for every few bytes; current ones have far
 /// fewer, because of [`MIN_CERTIFICATE_BYTES`].

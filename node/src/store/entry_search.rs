@@ -2,10 +2,10 @@
 
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_witness::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 
 use super::ledger::records::record_of_round;
 use super::{Error, Ledger};
-use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 
 impl Ledger {
     /// The exchange's record from this voting round.

@@ -1,10 +1,10 @@
 //! Paginated iteration over the exchange IDs of a column.
 
 use fairpost_proto::ids::ExchangeId;
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 
 use super::ledger::records::EXCHANGES;
 use super::{ColumnFamilySpec, Database, Error, Ledger};
-use crate::ledger::MailOutcomeLookup as _;
 
 /// Ascending ids.
 #[derive(Default)]
@@ -83,9 +83,9 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use fairpost_proto::ids::Verdict;
+    use fairpost_witness::ledger::DecidedMailRecord;
 
     use super::*;
-    use crate::ledger::DecidedMailRecord;
     use crate::store::{Durability, WriteOps, compact_mail_record};
     use crate::testing::{OpenLedger, TestSigners, after};
 

@@ -27,6 +27,10 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::merkle::MerkleNodeSource;
 use fairpost_proto::threshold_signing::Token;
+use fairpost_witness::ledger::{
+    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerState, MailOutcomeLookup,
+    RebuildProgress, RecordedMailOutcome,
+};
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
@@ -45,10 +49,7 @@ use super::{
     WriteOps,
 };
 use crate::host::background_work::BackgroundThrottle;
-use crate::ledger::{
-    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, EpochTimeRange, LedgerPosition, LedgerState,
-    MailOutcomeLookup, RebuildProgress, RecordedMailOutcome,
-};
+use crate::ledger::EpochTimeRange;
 
 /// An encoded token that this node has verified. Its recipients verify it again, so it is not parsed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
+use fairpost_witness::ledger::AppliedEntryRecord;
 
 use super::ledger::records::{
     BLOCKS, CHECKPOINT_VOTES, EARLIER_ROUNDS, EXCHANGES, FIRST_RETAINED_SEQUENCE, LAST_SNAPSHOT_SEQUENCE,
     META, RAFT_POSITION, STATE, state_at,
 };
 use super::{Durability, Error, Ledger, ScanOrder, WriteOps, proved_up_to_index, revocations};
-use crate::ledger::AppliedEntryRecord;
 
 impl Ledger {
     /// Undoes all entries after `to`, and sets the applied position to `position`, atomically and synced. Tokens are

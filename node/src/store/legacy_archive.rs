@@ -7,10 +7,10 @@ use fairpost_proto::cbor::Reader;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::threshold_signing::Token;
+use fairpost_witness::ledger::DecidedMailRecord;
 
 use super::ledger::records::{CERTIFICATES, EXCHANGES, exchange};
 use super::{ColumnFamilySpec, Database, Error, MemoryBudget, ScanOrder, damage};
-use crate::ledger::DecidedMailRecord;
 
 /// By exchange: its epoch, its quorum certificate and its token.
 const PROOFS: ColumnFamilySpec = ColumnFamilySpec::new("proofs");

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashSet};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_witness::epoch::revocations::RevocationsInForce;
+use fairpost_witness::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
 use parking_lot::RwLock;
 
 use super::ledger::records::META;
 use super::{Database, Error, Ledger, ScanOrder, WriteOps};
-use crate::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
 
 /// Key prefix, followed by a certificate's SHA-256, of its revocation.
 const REVOCATION_PREFIX: &[u8] = b"revoked ";

@@ -17,12 +17,12 @@
 use std::collections::HashSet;
 
 use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_witness::ledger::DecidedMailRecord;
 
 use super::ledger::records::{CERTIFICATES, EARLIER_ROUNDS, EXCHANGES, META, or_corrupt};
 use super::{
     ColumnFamilySpec, Database, Durability, Error, Ledger, LowDiskWritePolicy, WriteOps, compact_mail_record,
 };
-use crate::ledger::DecidedMailRecord;
 
 /// How many certificates one scan of the records decides about: about 35 MB of memory.
 const MAX_SWEEP_CANDIDATES: usize = 900_000;

@@ -25,6 +25,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::ExchangeId;
+use fairpost_witness::ledger::{DecidedMailRecord, LedgerState, RebuildProgress, VerifiedLogEntry};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tracing::warn;
@@ -37,7 +38,6 @@ use super::{
     ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, Error, Ledger, MemoryBudget, ScanOrder,
     WriteOps, Writer, WriterHandle,
 };
-use crate::ledger::{DecidedMailRecord, LedgerState, RebuildProgress, VerifiedLogEntry};
 
 /// How many bytes of a snapshot are written at once.
 const BATCH_BYTES: usize = 2 << 20;

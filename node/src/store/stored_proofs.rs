@@ -9,13 +9,13 @@ use fairpost_proto::ids::Digest;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::ledger::{AppliedEntryRecord, DecidedMailRecord};
 
 use super::ledger::records::{BLOCKS, TOKENS, or_corrupt, record_of_round, token_key};
 use super::stored_votes::{BUNDLE_CERTIFICATES, BUNDLE_EVIDENCE, CERTIFICATES};
 use super::{
     DamagedHistory, Database, Error, Ledger, LegacyArchive, MemoryBudget, ScanOrder, StoredVotes, damage,
 };
-use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
 
 /// The placeholder in a record whose token is not in the directory. The record's quorum certificate may still be the
 /// only copy.

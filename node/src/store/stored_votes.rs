@@ -10,10 +10,10 @@ use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::ledger::AppliedEntryRecord;
 use fairpost_witness::signing::persistent_state::name;
 
 use super::{ColumnFamilySpec, Database, DatabaseScrub, Error, MemoryBudget};
-use crate::ledger::AppliedEntryRecord;
 
 /// By [`certificate_key`]: the votes on an entry.
 pub(crate) const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certificates");
@@ -39,7 +39,7 @@ pub(crate) enum MalformedVoteRecord {
     #[error(transparent)]
     Cbor(#[from] cbor::Error),
     #[error(transparent)]
-    Cose(#[from] cose::Error),
+    Signed(#[from] cose::Error),
 }
 
 /// A member can have two votes, of which the later one counts. They were verified before they were stored.

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_witness::ledger::AppliedEntryRecord;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::ledger::AppliedEntryRecord;
 use crate::store::{self, Ledger};
 
 /// The kinds, in the order in which they are counted and shown.

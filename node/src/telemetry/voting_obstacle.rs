@@ -5,9 +5,9 @@
 
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 use fairpost_witness::epoch::next_view::next_start;
+use fairpost_witness::epoch::tenure::{EpochResponsibleForMail, HandoverStage, InheritedMailStatus};
 
 use crate::history_replication::{HistoryReplicator, OpenDatabases};
-use crate::ledger::{EpochResponsibleForMail, HandoverStage, InheritedMailStatus};
 
 /// Stands for a mail that no epoch has seen.
 const NEW_MAIL: ExchangeId = ExchangeId::new([0; 32]);

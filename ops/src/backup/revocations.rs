@@ -3,10 +3,10 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use fairpost_node::ledger::RevocationList;
 use fairpost_node::reconfiguration::revocations::collector::authorized_in;
 use fairpost_node::reconfiguration::revocations::list_file;
 use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::revocations::RevocationList;
 use serde::Serialize;
 
 use super::Error;

@@ -8,6 +8,8 @@ use fairpost_api::v1::{ExportEvidenceRequest, ExportEvidenceResponse};
 use fairpost_proto::evidence_log::{Header, frame};
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::merkle::MerkleFrontier;
+use fairpost_witness::ledger::AppliedEntryRecord;
+use fairpost_witness::signing::vote_tally::Tally;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -18,8 +20,6 @@ use crate::api::error::{self, internal};
 use crate::history_replication::{entry_of, record_of_leaf};
 use crate::host::background_work::BackgroundThrottle;
 use crate::host::shutdown::wait_for_shutdown;
-use crate::ledger::AppliedEntryRecord;
-use crate::signing::vote_tally::Tally;
 
 /// The approximate size of a chunk in bytes. A chunk exceeds it by at most one record.
 pub(in crate::api) const CHUNK_BYTES: usize = 256 * 1024;

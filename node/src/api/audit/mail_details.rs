@@ -7,12 +7,12 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::{Entry, VerdictRecord};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::ledger::DecidedMailRecord;
 use tonic::Status;
 
 use super::{AuditDataSources, ledger_replaced_error, verdict_code};
 use crate::api::error::internal;
 use crate::host::clock;
-use crate::ledger::DecidedMailRecord;
 
 pub(super) fn details(
     source: &AuditDataSources,

@@ -6,12 +6,12 @@
 use fairpost_api::v1::{ExchangeStage, ExchangeSummary, ListExchangesRequest, ListExchangesResponse};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_witness::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
+use fairpost_witness::signing::vote_tally::Tally;
 use tonic::Status;
 
 use super::verdict_code;
 use crate::api::error::{bad_field, internal};
-use crate::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
-use crate::signing::vote_tally::Tally;
 use crate::signing::{self, SigningHandle};
 use crate::store::Ledger;
 
@@ -174,9 +174,9 @@ fn summarize(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use fairpost_witness::ledger::{AppliedEntry, LedgerState};
 
     use super::*;
-    use crate::ledger::{AppliedEntry, LedgerState};
     use crate::testing::{OpenLedger as _, TestSigners, after};
 
     #[test]

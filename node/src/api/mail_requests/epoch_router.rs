@@ -28,6 +28,7 @@ use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_witness::denial::PastEpochs;
+use fairpost_witness::epoch::tenure::{EpochResponsibleForMail, InheritedMailStatus};
 use fairpost_witness::records::may_answer;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::Semaphore;
@@ -42,7 +43,6 @@ use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{EpochRoutingTable, GrpcServicesOfEpoch, epoch_not_begun_error};
 use crate::api::error::{self, GrpcResult};
 use crate::host::{clock, cores};
-use crate::ledger::{EpochResponsibleForMail, InheritedMailStatus};
 use crate::telemetry::Acknowledgements;
 use crate::{coordinator, history_replication};
 

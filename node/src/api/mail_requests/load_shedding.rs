@@ -12,6 +12,7 @@ use std::time::Duration;
 use fairpost_api::tls::ConnectInfo;
 use fairpost_api::v1::PartyRequest;
 use fairpost_proto::request::Method;
+use fairpost_witness::epoch::tenure::EpochResponsibleForMail;
 use futures::stream::{self, StreamExt as _};
 use http_body::Frame;
 use http_body_util::{BodyStream, StreamBody};
@@ -24,7 +25,6 @@ use tower::Layer;
 
 use crate::api::admission::Admission;
 use crate::api::epoch_routing::EpochRoutingTable;
-use crate::ledger::EpochResponsibleForMail;
 
 /// No other limit applies to a request yet. So only this many bodies are awaited, this long, and up to this size.
 static PEEK_SLOTS: Semaphore = Semaphore::const_new(1024);

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairpost_proto::ids::Verdict;
+use fairpost_witness::ledger::UnverifiedSnapshotMetadata;
+use fairpost_witness::messages::ReceivedVote;
 use futures::future::BoxFuture;
 
 use super::truncation::Node;
 use crate::consensus::state_machine_trait::{
     ReplicatedStateMachine as _, Snapshot, SnapshotRecords, SnapshotStager as _, StagedSnapshot,
 };
-use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::members::PeerRpcClient;
-use crate::messages::ReceivedVote;
 use crate::state_machine::LedgerStateMachine;
 use crate::store::Ledger;
 use crate::testing::{LIFETIME, TestSigners, after};

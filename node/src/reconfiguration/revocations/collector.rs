@@ -8,13 +8,12 @@ use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_api::v1::{GetRevocationsRequest, ListRevokedRequest, RevokedCertificate};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::trust::Trust;
-use fairpost_witness::epoch::revocations::RevocationReports;
 pub use fairpost_witness::epoch::revocations::{Listing, Source, authorized_in};
+use fairpost_witness::epoch::revocations::{RevocationList, RevocationReports};
 use tonic::Status;
 
 use super::Dates;
 use crate::host::background_work;
-use crate::ledger::RevocationList;
 use crate::members::MemberChannel;
 use crate::members::grpc_clients::with_timeout;
 

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::ids::Digest;
+use fairpost_witness::epoch::revocations::{DatedRevocation, RevocationList};
+use fairpost_witness::ledger::read_time;
 
 use crate::keys::atomic_file;
-use crate::ledger::{DatedRevocation, RevocationList, read_time};
 
 const FORMAT_TAG: &str = "fairpost/revocation-file/v1";
 

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::ApprovedRevocation;
-use fairpost_witness::epoch::revocations::is_complete;
+use fairpost_witness::epoch::revocations::{DatedRevocation, RevocationList, is_complete};
 
 use super::collector::{Collector, Listing, Source};
 use super::*;
-use crate::ledger::{DatedRevocation, RevocationList};
 use crate::testing::{TestSigners, after};
 
 /// Later than every epoch in which the test's revocation is authorized.

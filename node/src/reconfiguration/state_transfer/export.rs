@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fairpost_api::v1::{GetClosingResponse, ListExchangeIdsRequest, ListExchangeIdsResponse, LogPrefix};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_witness::signing::persistent_state::PreviousEpochMailState;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tonic::Status;
@@ -13,7 +14,6 @@ use super::{Error, StateImporter};
 use crate::ledger::PreviousEpochState as _;
 use crate::members::error;
 use crate::reconfiguration::backoff::Backoff;
-use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::store::{IdPage, Ledger};
 use crate::{history_replication, signing};
 

@@ -8,7 +8,7 @@
 //!    highest quorum certificate, the evidence, and when it first saw a receipt (`export`).
 //! 3. **Import.** A new member signs nothing about an older exchange until it has the closings of any `q` old members
 //!    ([`merge_mail_states`], `import`). If they include a token, it never votes. If they include a certificate, it
-//!    abstains in round 1, and reports that certificate for the next round ([`crate::ledger::voting_round`]).
+//!    abstains in round 1, and reports that certificate for the next [round](fairpost_witness::ledger::voting_round).
 //! 4. **Backfill.** In the background it archives the old epoch's log, and imports every exchange that has no token
 //!    there, or that one of `q` old members knows beyond it. It then no longer needs the old members
 //!    (`history_backfill`).

@@ -25,13 +25,13 @@ use std::time::Duration;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::log_entry::EntryHeader;
+use fairpost_witness::messages::signer::signed_by;
 use futures::future::join_all;
 use tracing::{debug, warn};
 
 use super::Error;
 use crate::consensus::LogStore;
 use crate::members::{PeerRpcClient, wire_format};
-use crate::messages::signer::signed_by;
 use crate::signing::misbehavior;
 use crate::store::Ledger;
 

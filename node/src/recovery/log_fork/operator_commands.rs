@@ -6,10 +6,10 @@ use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::{Command, Entry};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::upgrade::ApprovedUpgrade;
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use tracing::{debug, info};
 
 use super::{CommandResubmitter, Error, RETRY_INTERVAL};
-use crate::ledger::MailOutcomeLookup as _;
 use crate::signing::store::Store;
 use crate::store::Ledger;
 

@@ -8,6 +8,8 @@ use ed25519_dalek::VerifyingKey;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
+use fairpost_witness::epoch::tenure::HandoverStage;
+use fairpost_witness::signing::persistent_state::SigningState;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -23,7 +25,6 @@ use crate::host::stages::Stage;
 use crate::host::{clock, cores};
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::keys::{KeyShareAvailability, KeyShareFile, KeyShareProvider};
-use crate::ledger::HandoverStage;
 use crate::members::{MemberClients, PeerRpcClient};
 use crate::reconfiguration::boundary::Boundary;
 use crate::reconfiguration::driver;
@@ -38,7 +39,6 @@ use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::raft_log_access::SignerRaftLogReader;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
-use crate::signing::persistent_state::SigningState;
 use crate::signing::{
     self, LogDivergenceNotifier, combine_signature_shares, misbehavior, signature_replication, voting_rounds,
 };

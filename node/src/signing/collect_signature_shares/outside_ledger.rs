@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::ledger::DecidedMailRecord;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::task::spawn_blocking;
@@ -14,7 +15,6 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::{Error, MemberReply, SignatureShareCollector, require_verdict};
-use crate::ledger::DecidedMailRecord;
 use crate::signing::combine_signature_shares::SignatureSharesByMember;
 use crate::store::VerifiedThresholdSignature;
 

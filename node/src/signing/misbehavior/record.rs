@@ -2,8 +2,7 @@
 
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::ids::{KeyId, Timestamp};
-
-use crate::ledger::read_time;
+use fairpost_witness::ledger::read_time;
 
 /// What a member is blamed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

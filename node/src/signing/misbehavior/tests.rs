@@ -4,9 +4,9 @@ use std::path::Path;
 use fairpost_proto::log_entry::Entry;
 use fairpost_proto::merkle;
 use fairpost_proto::misconduct::VerdictVote;
+use fairpost_witness::ledger::LedgerState;
 
 use super::*;
-use crate::ledger::LedgerState;
 use crate::signing::voting_round_validation;
 use crate::store::{Database, MemoryBudget};
 use crate::testing::{Files, LedgerMessages, Opened, TestSigners, after, open};

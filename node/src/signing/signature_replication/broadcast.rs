@@ -56,10 +56,10 @@ async fn wait_for_batch(max_wait: Duration, queue_length: usize, tenure: &EpochT
 
 #[cfg(test)]
 mod tests {
+    use fairpost_witness::epoch::tenure::HandoverStage;
     use futures::poll;
 
     use super::*;
-    use crate::ledger::HandoverStage;
 
     #[tokio::test]
     async fn a_full_call_is_sent_without_delay() {

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use futures::future::join_all;
 use tokio::time::{sleep_until, timeout};
 use tracing::{info, warn};
@@ -23,7 +24,6 @@ use tracing::{info, warn};
 use super::{Inner, MissingProofs, RepairFallback, metrics};
 use crate::host::proof_loss::ProofLoss;
 use crate::host::{background_work, ticker};
-use crate::ledger::MailOutcomeLookup as _;
 use crate::members::PeerRpcClient;
 use crate::messages::TOKENS;
 use crate::signing;

@@ -11,13 +11,14 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
 use fairpost_proto::voting_round::RoundChangeStatement;
+use fairpost_witness::ledger::{AppliedEntryRecord, DecidedMailRecord};
+use fairpost_witness::signing::persistent_state::ReceiptArrivalRecord;
 
 use super::{
     CHECKPOINT, COMMAND_PREFIX, COUNTERS_AT_TRUNCATION, Error, FORK_EVIDENCE, FORK_OPENINGS, META,
-    ReceiptArrivalRecord, SAVED_BLOCKS, Store, TRUNCATION_COUNT, UNSUCCESSFUL_TRUNCATIONS, certificate_key,
-    damaged, parse_round, put_receipt, round_key,
+    SAVED_BLOCKS, Store, TRUNCATION_COUNT, UNSUCCESSFUL_TRUNCATIONS, certificate_key, damaged, parse_round,
+    put_receipt, round_key,
 };
-use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
 use crate::store::{Durability, Ledger, ScanOrder, WriteOps};
 
 const OPENING_DESCRIPTION: &str = "a voting round from a truncated fork";

@@ -14,12 +14,12 @@
 use std::time::Duration;
 
 use fairpost_proto::ids::ExchangeId;
+use fairpost_witness::ledger::{LedgerPosition, LedgerState};
 use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use super::{Error, META, MailIndex, Store};
 use crate::host::{background_work, ticker};
-use crate::ledger::{LedgerPosition, LedgerState};
 use crate::store::{self, Durability, IdPage, Ledger, LowDiskWritePolicy, WriteOps};
 
 /// The prefix of an indexed ID.

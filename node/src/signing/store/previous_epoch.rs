@@ -6,17 +6,17 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::ledger::read_time;
+use fairpost_witness::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::forked_log_entries::{fork_evidence_key, write_client_command};
 use super::pending_mail_index::{self, UNLOGGED_PREFIX};
 use super::{
-    BUNDLE_CERTIFICATES, CERTIFICATE_LOCATIONS, Error, FORK_EVIDENCE, META, RECEIPTS, ReceiptArrivalRecord,
-    Store, VOTED_LEAVES, put_receipt,
+    BUNDLE_CERTIFICATES, CERTIFICATE_LOCATIONS, Error, FORK_EVIDENCE, META, RECEIPTS, Store, VOTED_LEAVES,
+    put_receipt,
 };
-use crate::ledger::read_time;
-use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::store::{self, Database, Durability, IdPage, WriteOps};
 
 /// Key prefix, followed by an exchange ID. A separate column family would stop released versions from opening the

@@ -3,13 +3,13 @@
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 
 use super::forked_log_entries::{read_client_command, write_client_command};
 use super::{
     ACKNOWLEDGEMENTS, BUNDLE_CERTIFICATES, BUNDLE_EVIDENCE, Error, Store, pending_mail_index, round_key,
     write_acknowledgements,
 };
-use crate::signing::quorum_certificate::QuorumCertificateBundle;
 use crate::store::{Durability, ScanOrder, WriteOps};
 
 impl Store {

@@ -10,7 +10,10 @@ use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::ledger::LedgerState;
 use fairpost_witness::messages::advance::AdvanceReply;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
+use fairpost_witness::messages::{NewVotingRoundReply, ReceivedVote};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -20,11 +23,9 @@ use tokio::sync::RwLock;
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
 use crate::direct_rounds::{self, DirectRounds};
-use crate::ledger::LedgerState;
 use crate::members::{CallFuture, StubPeerRpcClient};
 use crate::messages::{
-    NewVotingRoundReply, PartialOrFullSignature, QuorumCertificateBundle, ReceivedVote,
-    ReplicatedThresholdSignature, SignatureShareReply, SignatureShareRequestError,
+    PartialOrFullSignature, ReplicatedThresholdSignature, SignatureShareReply, SignatureShareRequestError,
 };
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
 use crate::signing::combine_signature_shares;

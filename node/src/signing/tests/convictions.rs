@@ -4,10 +4,10 @@ use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, KeyId, Verdict};
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::vote::Vote;
+use fairpost_witness::messages::ReceivedVote;
 
 use super::single_member::{Node, idle, quorum_votes, vote_for_all};
 use super::*;
-use crate::messages::ReceivedVote;
 use crate::signing::misbehavior::MisbehaviorKind;
 
 fn blamed(node: &Node) -> Vec<(KeyId, MisbehaviorKind)> {

@@ -3,14 +3,15 @@
 use bytes::Bytes;
 use fairpost_proto::ids::{Digest, Span, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
+use fairpost_witness::ledger::{LedgerState, MailOutcomeLookup as _};
+use fairpost_witness::signing::persistent_state::ReceiptArrivalRecord;
 
 use super::cluster::{Cluster, Fault, MEMBERS, Member, apply_entry};
 use super::*;
 use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::{LedgerState, MailOutcomeLookup as _};
 use crate::signing::collect_signature_shares;
-use crate::signing::store::{ForkedLogEntry, ReceiptArrivalRecord};
+use crate::signing::store::ForkedLogEntry;
 
 impl Cluster {
     /// Applies a different entry at the next log index for each group of members, with the group's command.

@@ -6,19 +6,19 @@ use bytes::Bytes;
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
+use fairpost_witness::ledger::{
+    self, AppliedEntryRecord, DecidedMailRecord, LedgerRebuilder, LedgerState, MailOutcomeLookup as _,
+    MerkleRootAtEntry, UnverifiedSnapshotMetadata,
+};
+use fairpost_witness::messages::ReceivedVote;
+use fairpost_witness::signing::vote_tally::{Tally, VoteBitmap};
 use futures::future::BoxFuture;
 
 use super::single_member::{Node, idle, quorum_votes, vote_for_all, vote_for_leaves};
 use super::*;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::{
-    self, AppliedEntryRecord, DecidedMailRecord, LedgerRebuilder, LedgerState, MailOutcomeLookup as _,
-    MerkleRootAtEntry, UnverifiedSnapshotMetadata,
-};
-use crate::messages::ReceivedVote;
 use crate::signing::log_checkpoint;
 use crate::signing::store::ForkedLogEntry;
-use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::state_machine::LedgerStateMachine;
 use crate::testing::MemoryLedger;
 
@@ -45,7 +45,7 @@ async fn checkpoint_votes_survive_a_restart() {
 
 /// The members that, by `votes`, have signed exactly the log that ends with `block`.
 fn signers(world: &TestSigners, block: &AppliedEntryRecord, votes: &[ReceivedVote]) -> BTreeSet<u16> {
-    log_checkpoint::signers(&world.view, &MerkleRootAtEntry::from(block), votes)
+    fairpost_witness::signing::log_checkpoint::signers(&world.view, &MerkleRootAtEntry::from(block), votes)
 }
 
 #[tokio::test(flavor = "multi_thread")]

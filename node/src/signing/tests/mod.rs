@@ -21,11 +21,12 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::voting_round::RoundChangeStatement;
+use fairpost_witness::signing::persistent_state::SigningState;
+use fairpost_witness::signing::safety_rules::RefusalToSign;
 use tokio::sync::watch;
 
 use super::actor::{Options, SigningTask};
-use super::safety_rules::RefusalToSign;
-use super::store::{SigningState, Store};
+use super::store::Store;
 use super::{Error, LocalRaftLog, LogDivergenceNotifier, SigningHandle, misbehavior};
 use crate::keys::KeyShareFile;
 use crate::members::PeerRpcClient;

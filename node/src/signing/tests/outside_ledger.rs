@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use fairpost_proto::ids::{Digest, Span, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
-use crate::messages::QuorumCertificateBundle;
 use crate::signing::store::ForkedLogEntry;
 use crate::signing::unlogged_proofs::UnloggedProofs;
 

@@ -1,10 +1,10 @@
 //! Tests that a leader cannot get votes for what an earlier epoch has forbidden.
 
 use fairpost_proto::ids::{Digest, Verdict};
+use fairpost_witness::epoch::revocations::{DatedRevocation, RevocationList};
 
 use super::single_member::Node;
 use super::*;
-use crate::ledger::{DatedRevocation, RevocationList};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn inherited_revocations_get_no_vote() {

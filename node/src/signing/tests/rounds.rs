@@ -2,14 +2,14 @@
 
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
+use fairpost_witness::ledger::LedgerState;
+use fairpost_witness::signing::persistent_state::ReceiptArrivalRecord;
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
 use crate::api::peer;
-use crate::ledger::LedgerState;
 use crate::recovery::evidence_retention;
 use crate::signing::misbehavior::MisbehaviorKind;
-use crate::signing::store::ReceiptArrivalRecord;
 use crate::signing::voting_rounds::ATTEMPT_TIMEOUT;
 use crate::testing::LIFETIME;
 

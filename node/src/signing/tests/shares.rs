@@ -259,7 +259,7 @@ async fn a_frozen_member_gives_no_share() {
     let Member { witness, ledger, .. } = &cluster.members[0];
     witness.share_for(&exchange).unwrap();
     // Freeze the member without erasing its share, as happens if the share is a read-only credential.
-    ledger.tenure().reach(crate::ledger::HandoverStage::Frozen);
+    ledger.tenure().reach(fairpost_witness::epoch::tenure::HandoverStage::Frozen);
     assert!(witness.share_for(&exchange).is_err());
     assert!(witness.undecided(&exchange).unwrap().certificate.is_some(), "its closing has the certificate");
 }

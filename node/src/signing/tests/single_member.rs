@@ -7,17 +7,17 @@ use bytes::Bytes;
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::vote::Vote;
+use fairpost_witness::ledger::AppliedEntryRecord;
+use fairpost_witness::messages::ReceivedVote;
+use fairpost_witness::signing::engine::AddVoteResult;
+use fairpost_witness::signing::vote_tally::VoteBitmap;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
-use crate::ledger::AppliedEntryRecord;
 use crate::members::StubPeerRpcClient;
-use crate::messages::ReceivedVote;
-use crate::signing::engine::AddVoteResult;
-use crate::signing::vote_tally::VoteBitmap;
 use crate::state_machine::LedgerStateMachine;
 use crate::store::ColumnFamilySpec;
 

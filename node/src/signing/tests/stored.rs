@@ -5,14 +5,16 @@ use std::fs;
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::log_entry::Command;
+use fairpost_witness::ledger::AppliedEntryRecord;
+use fairpost_witness::signing::persistent_state::{
+    PersistedVoteBatch, ReceiptArrivalRecord, StoredPaxosPromise, name,
+};
+use fairpost_witness::signing::safety_rules;
+use fairpost_witness::signing::vote_tally::{Tally, VoteBitmap};
 
 use super::*;
 use crate::host::clock;
 use crate::keys::KeyShareProvider as _;
-use crate::ledger::AppliedEntryRecord;
-use crate::signing::safety_rules;
-use crate::signing::store::{PersistedVoteBatch, ReceiptArrivalRecord, StoredPaxosPromise, name};
-use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::store::ColumnFamilySpec;
 use crate::testing::MemoryLedger;
 

@@ -1,11 +1,11 @@
 //! Tests of token replication between members.
 
 use fairpost_proto::ids::Verdict;
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
 use crate::host::background_work::PAUSE_CALLS;
-use crate::ledger::MailOutcomeLookup as _;
 use crate::messages::ReplicatedThresholdSignature;
 
 impl Cluster {

@@ -24,8 +24,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::ids::ExchangeId;
-
-use crate::signing::DisputedMailSortKey;
+use fairpost_witness::signing::engine::DisputedMailSortKey;
 
 const SLOT_COUNT: usize = 16;
 /// How long an attempt keeps its slot: longer than responsive members need.

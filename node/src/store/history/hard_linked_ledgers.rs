@@ -33,12 +33,12 @@ use fairpost_proto::evidence_log::Entry;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, ExchangeId};
 use fairpost_proto::merkle::MerkleFrontier;
+use fairpost_witness::ledger::{AppliedEntryRecord, MailOutcomeLookup as _, RecordedMailOutcome};
 
 use super::{
     ArchivedEpochMetadata, ArchivedLogEntry, ENTRIES, FRONTIER_INTERVAL, FRONTIERS, INDEX, LEAF_RECORDS,
     Location, PastEpochStore, RECORDS, StoredVerdictRecord, frontier_bytes, key,
 };
-use crate::ledger::{AppliedEntryRecord, MailOutcomeLookup as _, RecordedMailOutcome};
 use crate::store::ledger::records::state_at;
 use crate::store::proved_mail_count::{ProofSummary, next_irregular};
 use crate::store::{

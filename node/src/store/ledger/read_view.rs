@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use fairpost_witness::ledger::{AppliedEntryRecord, LedgerPosition, LedgerState};
+
 use super::Ledger;
 use super::records::{
     BLOCKS, MEMBERSHIP, META, RAFT_POSITION, STATE, block, or_corrupt, record_of_round, state_at,
 };
-use crate::ledger::{AppliedEntryRecord, LedgerPosition, LedgerState};
 use crate::store::snapshot_install::LedgerDatabase;
 use crate::store::{Error, ScanOrder};
 

@@ -3,10 +3,11 @@
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::merkle::{MerkleFrontier, MerkleNodeSource};
-
-use crate::ledger::{
-    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, RebuildProgress, RecordedMailOutcome,
+use fairpost_witness::ledger::{
+    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, Error as RecordError, LedgerState, RebuildProgress,
+    RecordedMailOutcome,
 };
+
 use crate::store::{ColumnFamilySpec, Database, Error, WriteOps, compact_mail_record, revocations};
 
 /// Each exchange's record from its latest voting round.
@@ -119,11 +120,11 @@ fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<Decided
 /// Why an exchange's record could not be reassembled.
 enum UnpackError {
     Store(Error),
-    Record(crate::ledger::Error),
+    Record(RecordError),
 }
 
-impl From<crate::ledger::Error> for UnpackError {
-    fn from(error: crate::ledger::Error) -> Self {
+impl From<RecordError> for UnpackError {
+    fn from(error: RecordError) -> Self {
         Self::Record(error)
     }
 }
@@ -246,7 +247,7 @@ pub(super) fn parse_block(
 
 pub(in crate::store) fn or_corrupt<T>(
     database: &Database,
-    record: Result<T, crate::ledger::Error>,
+    record: Result<T, RecordError>,
 ) -> Result<T, Error> {
     record.map_err(|error| Error::Corrupt { path: database.path().to_owned(), reason: error.to_string() })
 }

@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_witness::ledger::AppliedEntryRecord;
 use fairpost_witness::records::is_erasable;
 
 use super::Ledger;
 use super::records::{BLOCKS, FIRST_RETAINED_SEQUENCE, META, or_corrupt, put_record, record_of_round};
-use crate::ledger::AppliedEntryRecord;
 use crate::store::{Database, Durability, Error, LowDiskWritePolicy, ScanOrder, WriteOps};
 
 /// The result of one retention step.

@@ -22,6 +22,6 @@ pub(super) fn count_fork() {
     counter!("fairpost_forks_total").increment(1);
 }
 
-pub fn share_usable(usable: bool) {
+pub fn set_share_usable(usable: bool) {
     gauge!("fairpost_share_usable").set(if usable { 1.0 } else { 0.0 });
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
@@ -37,7 +37,7 @@ pub(super) struct Disk {
     pub(super) promised: BTreeMap<ExchangeId, VotingRound>,
     pub(super) statements: HashMap<(ExchangeId, VotingRound), StoredPaxosPromise>,
     pub(super) acknowledged: HashMap<(ExchangeId, VotingRound), (u64, Digest)>,
-    pub(super) acknowledgement_quorums: HashMap<(ExchangeId, VotingRound), Vec<Cose<QuorumCertificateAck>>>,
+    pub(super) acknowledgement_quorums: HashMap<(ExchangeId, VotingRound), Vec<Signed<QuorumCertificateAck>>>,
     pub(super) receipts: HashMap<ExchangeId, ReceiptArrivalRecord>,
     pub(super) latest_signatures: HashMap<KeyId, (u64, Vec<u8>)>,
     pub(super) checkpoint: u64,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::feature_level::FeatureLevel;
@@ -347,7 +347,7 @@ impl Storage for MemberStorage {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> ReadResult<Vec<Cose<QuorumCertificateAck>>> {
+    ) -> ReadResult<Vec<Signed<QuorumCertificateAck>>> {
         Ok(self
             .disk(|disk| disk.acknowledgement_quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
     }
@@ -404,7 +404,7 @@ impl Storage for MemberStorage {
     fn is_revoked_in_ledger(
         &self,
         verdict: Verdict,
-        nro: &Cose<Nro>,
+        nro: &Signed<Nro>,
         evidence: Option<&[u8]>,
     ) -> Result<bool, Self::Error> {
         let logged = RevocationsInForce::default();

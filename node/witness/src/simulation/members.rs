@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
@@ -37,7 +37,7 @@ pub(super) struct InFlightMessage {
 #[derive(Clone)]
 enum Content {
     Vote(ReceivedVote),
-    Acknowledgement(Cose<QuorumCertificateAck>),
+    Acknowledgement(Signed<QuorumCertificateAck>),
 }
 
 impl InFlightMessage {
@@ -45,7 +45,7 @@ impl InFlightMessage {
         Self { to: 0, from: 0, content: Content::Vote(vote) }
     }
 
-    pub(super) const fn acknowledgement(acknowledgement: Cose<QuorumCertificateAck>) -> Self {
+    pub(super) const fn acknowledgement(acknowledgement: Signed<QuorumCertificateAck>) -> Self {
         Self { to: 0, from: 0, content: Content::Acknowledgement(acknowledgement) }
     }
 }
@@ -59,7 +59,7 @@ pub(super) struct Network {
     /// By author: the vote, and its leaves.
     votes: Vec<(usize, ReceivedVote, Vec<Leaf>)>,
     /// By author: all statements that somebody was given.
-    statements: Vec<(usize, Cose<RoundChangeStatement>)>,
+    statements: Vec<(usize, Signed<RoundChangeStatement>)>,
     /// By signer: the highest number of a vote that has reached any member, even if it is not processed yet.
     max_delivered: HashMap<KeyId, u64>,
 }
@@ -90,7 +90,7 @@ impl Network {
         }
     }
 
-    pub(super) fn record_direct_vote(&mut self, author: usize, vote: &Cose<Vote>, leaf: Leaf) {
+    pub(super) fn record_direct_vote(&mut self, author: usize, vote: &Signed<Vote>, leaf: Leaf) {
         if self.recorded_votes.insert(Digest::of(vote.bytes())) {
             self.votes.push((author, ReceivedVote { vote: vote.clone(), leaves: Vec::new() }, vec![leaf]));
         }
@@ -109,7 +109,7 @@ impl Network {
         }
     }
 
-    pub(super) fn record_statement(&mut self, author: usize, statement: &Cose<RoundChangeStatement>) {
+    pub(super) fn record_statement(&mut self, author: usize, statement: &Signed<RoundChangeStatement>) {
         self.statements.push((author, statement.clone()));
     }
 
@@ -427,7 +427,7 @@ impl HonestMember {
     }
 
     /// Records a statement that this member has collected from `member`.
-    pub(super) fn record_statement(&self, member: usize, statement: &Cose<RoundChangeStatement>) {
+    pub(super) fn record_statement(&self, member: usize, statement: &Signed<RoundChangeStatement>) {
         let (key, number) = (self.world.key(member), statement.payload().number);
         self.storage.disk(|disk| disk.record_signature(key, number, statement.bytes().to_vec()));
     }
@@ -496,7 +496,7 @@ impl HonestMember {
         round: VotingRound,
         crash: Option<u32>,
         network: &mut Network,
-    ) -> Option<Cose<RoundChangeStatement>> {
+    ) -> Option<Signed<RoundChangeStatement>> {
         self.engine.at(self.now(clock));
         if self.storage.is_disabled(DisabledSafetyRule::Statements) {
             self.storage.disk(|disk| disk.forget_statement(exchange, round));

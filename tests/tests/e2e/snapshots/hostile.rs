@@ -3,12 +3,12 @@
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{GetVotesRequest, RaftMessage};
 use fairpost_node::config::Config;
-use fairpost_node::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 use fairpost_node::store::{self, SnapshotRecord};
 use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_tests::{
     Cluster, Parties, Settings, eventually, open_ledger, raft_group_request, rogue_cluster,
 };
+use fairpost_witness::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Status};
 

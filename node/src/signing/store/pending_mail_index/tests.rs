@@ -2,13 +2,13 @@ use bytes::Bytes;
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{Command, Entry};
+use fairpost_witness::ledger::{self, AppliedEntryRecord};
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
+use fairpost_witness::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord};
+use fairpost_witness::signing::vote_tally::{Tally, VoteBitmap};
 
-use super::super::{ReceiptArrivalRecord, VOTED_LEAVES};
+use super::super::VOTED_LEAVES;
 use super::*;
-use crate::ledger::{self, AppliedEntryRecord};
-use crate::messages::QuorumCertificateBundle;
-use crate::signing::persistent_state::PreviousEpochMailState;
-use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::testing::{LedgerMessages, OpenLedger, TestSigners, after, open};
 
 struct Server {

@@ -13,12 +13,12 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_witness::direct::rules::{first_round, is_direct};
 use fairpost_witness::messages::advance::{AdvanceReply, AdvanceRequest, MailProgress};
 use fairpost_witness::records::{self, TokenVerifier};
+use fairpost_witness::signing::persistent_state::StoredPaxosPromise;
 use futures::future::{BoxFuture, FutureExt as _};
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
 use crate::direct_rounds::{CallError, DriverRequest, LogResult, RequestEnd, Submission};
-use crate::signing::persistent_state::StoredPaxosPromise;
 
 impl Member {
     fn settled_record(&self, exchange: &ExchangeId) -> Option<VerdictRecord> {

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::ledger::MailOutcomeLookup as _;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 
 use super::*;
-use crate::ledger::MailOutcomeLookup as _;
-use crate::messages::QuorumCertificateBundle;
 use crate::recovery::evidence_retention::{BATCH_SIZE, RetentionTask};
 
 #[tokio::test(flavor = "multi_thread")]

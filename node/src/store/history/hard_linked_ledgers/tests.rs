@@ -4,9 +4,9 @@ use bytes::Bytes;
 use fairpost_proto::cbor::Writer;
 use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::ids::{Digest, Span, Verdict};
+use fairpost_witness::ledger::{AppliedEntry, DecidedMailRecord, LedgerState};
 
 use super::*;
-use crate::ledger::{AppliedEntry, DecidedMailRecord, LedgerState};
 use crate::store::stored_votes::{ACKNOWLEDGEMENTS, CERTIFICATES, certificate_key, round_key};
 use crate::store::{
     AppendPolicy, ColumnFamilySpec, DamagedHistory, Database, Durability, EpochImportStatus, IdPage, Salvage,

@@ -45,7 +45,7 @@ impl<F: Storage> SigningEngine<F> {
         if self.state == SigningState::Locked {
             self.reported_counters.clear();
             self.state = initial_state(SigningState::Open, self.stored_state.member.view.quorum());
-            metrics::share_usable(self.may_sign());
+            metrics::set_share_usable(self.may_sign());
             info!(
                 "the key share was unlocked: checking with the other members for a disk rollback before signing"
             );
@@ -58,7 +58,7 @@ impl<F: Storage> SigningEngine<F> {
             return self.check_may_sign();
         }
         self.state = SigningState::Locked;
-        metrics::share_usable(false);
+        metrics::set_share_usable(false);
         warn!("the key share was locked: this server still answers, but does not sign until it is unlocked");
         Ok(())
     }
@@ -85,7 +85,7 @@ impl<F: Storage> SigningEngine<F> {
         }
         self.state = state;
         if self.may_sign() {
-            metrics::share_usable(true);
+            metrics::set_share_usable(true);
             info!(
                 own = own_counter,
                 "rollback check passed: this server's data is not an outdated copy, so this server votes and signs"
@@ -144,7 +144,7 @@ impl<F: Storage> SigningEngine<F> {
         self.state = SigningState::RolledBack { own: own_counter, found: reported_counter };
         self.writes.push_back(DurableWrite::RolledBack { own: own_counter, found: reported_counter });
         self.messages.push(OutgoingMessage::SetBack);
-        metrics::share_usable(false);
+        metrics::set_share_usable(false);
         error!(
             own = own_counter,
             found = reported_counter,

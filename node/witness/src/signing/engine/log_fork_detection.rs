@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::vote::Vote;
 use tracing::error;
@@ -138,7 +138,7 @@ impl<F: Storage> SigningEngine<F> {
         // This server has seen a conflicting history beyond its ledger's end. Either others have entries that it cannot
         // get, or a Byzantine leader withholds them. Only the members that have voted on them can tell.
         if self.stored_state.storage().beyond() > last_applied {
-            let mut votes_ahead: BTreeMap<u16, Cose<Vote>> = BTreeMap::new();
+            let mut votes_ahead: BTreeMap<u16, Signed<Vote>> = BTreeMap::new();
             for (_, received) in self.early_votes.range(last_applied + 1..).flat_map(|(_, votes)| votes) {
                 let vote = &received.vote;
                 if let Ok(member) = signed_by(&self.stored_state.member.view, vote)
@@ -238,7 +238,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Passes a verified vote on a local entry to the fork detector. `differs` is whether it names a different log.
-    pub(super) fn compare_logs(&mut self, vote: &Cose<Vote>, differs: bool) {
+    pub(super) fn compare_logs(&mut self, vote: &Signed<Vote>, differs: bool) {
         if let Some((member, _)) = self.stored_state.member.view.member_by_key(*vote.signer()) {
             let vote = vote.payload();
             self.fork_detector.record_vote(member, vote.number, vote.sequence, differs);

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Span};
@@ -156,7 +156,8 @@ impl<F: Storage> SigningEngine<F> {
     pub(super) fn send_acknowledgements(&mut self, leaves: Vec<Leaf>) -> Result<(), F::Error> {
         let acknowledgements =
             leaves.iter().filter_map(|leaf| self.stored_state.own_acknowledgement(leaf).transpose());
-        let acknowledgements: Vec<Cose<QuorumCertificateAck>> = acknowledgements.collect::<Result<_, _>>()?;
+        let acknowledgements: Vec<Signed<QuorumCertificateAck>> =
+            acknowledgements.collect::<Result<_, _>>()?;
         self.messages.push(OutgoingMessage::Acknowledge(acknowledgements.clone()));
         let mut quorums = Vec::new();
         for acknowledgement in acknowledgements {
@@ -174,9 +175,9 @@ impl<F: Storage> SigningEngine<F> {
     pub fn count_acknowledgement(
         &mut self,
         from: u16,
-        acknowledgement: Cose<QuorumCertificateAck>,
+        acknowledgement: Signed<QuorumCertificateAck>,
     ) -> Result<
-        Result<Option<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>, InvalidVoteReason>,
+        Result<Option<(RecordedMailOutcome, Vec<Signed<QuorumCertificateAck>>)>, InvalidVoteReason>,
         F::Error,
     > {
         let view = Arc::clone(&self.stored_state.member.view);
@@ -220,7 +221,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Queues a write of the acknowledgements that have reached a quorum.
-    pub fn keep_quorums(&mut self, quorums: Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>) {
+    pub fn keep_quorums(&mut self, quorums: Vec<(RecordedMailOutcome, Vec<Signed<QuorumCertificateAck>>)>) {
         if !quorums.is_empty() {
             self.writes.push_back(DurableWrite::Quorums(quorums));
         }
@@ -229,7 +230,7 @@ impl<F: Storage> SigningEngine<F> {
     /// Marks each quorum's acknowledgements as stored, and wakes the tasks that wait for them.
     pub(super) fn on_quorums_synced(
         &mut self,
-        quorums: Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>,
+        quorums: Vec<(RecordedMailOutcome, Vec<Signed<QuorumCertificateAck>>)>,
     ) {
         for (outcome, _) in quorums {
             if let Some(tally) = self.tallies.get_mut(&outcome.sequence)
@@ -297,7 +298,7 @@ impl<F: Storage> SigningEngine<F> {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<Cose<RoundChangeStatement>>, F::Error> {
+    ) -> Result<Option<Signed<RoundChangeStatement>>, F::Error> {
         self.check_may_sign()?;
         self.stored_state.own_statement(exchange, round)
     }
@@ -477,7 +478,7 @@ impl<F: Storage> SigningEngine<F> {
             // round is needed.
             has_token = self.stored_state.has_token(id)? && self.is_releasable(&last_record.into())?;
         }
-        let nros = rounds.iter().rev().filter_map(|record| Cose::<Nro>::parse(&record.nro).ok());
+        let nros = rounds.iter().rev().filter_map(|record| Signed::<Nro>::parse(&record.nro).ok());
         // Once the evidence is erased, no round can be opened, and a promise would only withhold this member's share
         // from the certified leaf.
         let retry_reasons = nros.into_iter().next().map_or_else(ReasonsToRetryVoting::default, |nro| {

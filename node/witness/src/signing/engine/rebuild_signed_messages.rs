@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
@@ -32,7 +32,7 @@ impl MemberIdentity {
 }
 
 /// A leaf's index, and its acknowledgements.
-type LeafAcknowledgements = (usize, Vec<Cose<QuorumCertificateAck>>);
+type LeafAcknowledgements = (usize, Vec<Signed<QuorumCertificateAck>>);
 
 /// Rebuilds a member's signed messages from its stored records.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         Ok(Some(CountedVote { vote, leaves: stored_ballot.leaves }))
     }
 
-    pub fn own_acknowledgement(&self, leaf: &Leaf) -> Result<Option<Cose<QuorumCertificateAck>>, F::Error> {
+    pub fn own_acknowledgement(&self, leaf: &Leaf) -> Result<Option<Signed<QuorumCertificateAck>>, F::Error> {
         let Leaf { exchange, round, .. } = *leaf;
         let acknowledged = self.storage().acknowledged(&exchange, round)?;
         let Some((number, hash)) = acknowledged.filter(|(_, hash)| *hash == leaf.hash()) else {
@@ -82,7 +82,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<Cose<RoundChangeStatement>>, F::Error> {
+    ) -> Result<Option<Signed<RoundChangeStatement>>, F::Error> {
         let Some(stored_promise) = self.storage().stated(exchange, round)? else { return Ok(None) };
         let StoredPaxosPromise { number, certificate, receipt, clock } = stored_promise;
         let (cluster, epoch) = (self.member.view.cluster(), self.member.view.epoch());

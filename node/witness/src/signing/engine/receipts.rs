@@ -1,6 +1,6 @@
 //! Which receipt a member reports in its statements and closings, and with which time.
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
@@ -25,7 +25,7 @@ impl<F: Storage> SigningEngine<F> {
         let earliest = receipts.first().map(|(seen_at, _)| *seen_at);
         let borrowed_time = earliest.filter(|_| is_disabled!(self.stored_state.storage(), ReceiptTimes));
         for (seen_at, command) in receipts {
-            let Ok(nro) = Cose::<Nro>::parse(&command.nro) else { continue };
+            let Ok(nro) = Signed::<Nro>::parse(&command.nro) else { continue };
             // A Byzantine closing can postdate an inherited receipt, and no member would vote for that time yet.
             let seen_at = borrowed_time.unwrap_or(seen_at).min(self.now.clock);
             let seen_at =

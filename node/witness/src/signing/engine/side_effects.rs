@@ -1,6 +1,6 @@
 //! The engine's outputs: records to sync, and messages to send.
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
@@ -42,7 +42,7 @@ pub enum DurableWrite {
         leaves: Vec<Leaf>,
     },
     /// A quorum's acknowledgements for each of these recorded outcomes.
-    Quorums(Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>),
+    Quorums(Vec<(RecordedMailOutcome, Vec<Signed<QuorumCertificateAck>>)>),
     /// A statement, its promise, and the commands that opened earlier rounds.
     Statement {
         exchange: ExchangeId,
@@ -66,7 +66,7 @@ pub enum OutgoingMessage {
     /// To all other members: votes.
     Cast(Vec<ReceivedVote>),
     /// To all other members: acknowledgements.
-    Acknowledge(Vec<Cose<QuorumCertificateAck>>),
+    Acknowledge(Vec<Signed<QuorumCertificateAck>>),
     /// To all other members: a request for their votes and acknowledgements on this entry.
     Ask(u64),
     /// To the store: a member's signed message with its number, for rollback detection.
@@ -82,7 +82,7 @@ pub enum OutgoingMessage {
     /// To the sequencer: all leaves of this entry are certified.
     Certified(u64),
     /// To the misbehaviour reporter: two votes of one member that may contradict each other.
-    Contradiction(Box<[Cose<Vote>; 2]>),
+    Contradiction(Box<[Signed<Vote>; 2]>),
     /// To the misbehaviour reporter: member `from` sent a message with an invalid signature.
     Forged { from: u16, what: String, bytes: Vec<u8> },
     /// To operators: a refusal to sign.

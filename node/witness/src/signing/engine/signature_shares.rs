@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::misconduct::VerdictVote;
@@ -106,7 +106,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// The acknowledgements of an entry's leaves, if its tally is in memory.
-    pub fn held_acknowledgements(&self, sequence: u64) -> Option<Vec<Cose<QuorumCertificateAck>>> {
+    pub fn held_acknowledgements(&self, sequence: u64) -> Option<Vec<Signed<QuorumCertificateAck>>> {
         self.tallies.get(&sequence).map(|tally| tally.all_acknowledgements().cloned().collect())
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
@@ -88,7 +88,7 @@ pub trait Storage {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Vec<Cose<QuorumCertificateAck>>, Self::Error>;
+    ) -> Result<Vec<Signed<QuorumCertificateAck>>, Self::Error>;
     /// The location of an exchange's highest-round quorum certificate.
     fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
     /// The highest-round quorum certificate received in a bundle from another member.
@@ -137,7 +137,7 @@ pub trait Storage {
     fn is_revoked_in_ledger(
         &self,
         verdict: Verdict,
-        nro: &Cose<Nro>,
+        nro: &Signed<Nro>,
         evidence: Option<&[u8]>,
     ) -> Result<bool, Self::Error>;
     /// An exchange's record for its last round.

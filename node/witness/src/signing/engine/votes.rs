@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
@@ -218,7 +218,7 @@ impl<F: Storage> SigningEngine<F> {
             .stored_state
             .storage()
             .exchange(&leaf.exchange)?
-            .and_then(|record| Cose::<Nro>::parse(&record.nro).ok());
+            .and_then(|record| Signed::<Nro>::parse(&record.nro).ok());
         let grace = self.stored_state.member.view.parameters().grace;
         // Without an NRO the evidence is erased, so there can be no proof and the time does not matter.
         Ok(nro.map_or(Ok(()), |nro| safety_rules::may_prove(leaf, nro.payload().terms.expires, grace)))
@@ -318,7 +318,7 @@ impl<F: Storage> SigningEngine<F> {
     fn on_invalid_vote(
         &mut self,
         from: u16,
-        vote: &Cose<Vote>,
+        vote: &Signed<Vote>,
         problem: InvalidVoteReason,
         roots_differ: bool,
     ) -> Result<AddVoteResult, F::Error> {
@@ -356,7 +356,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Checks whether the author of this verified vote has signed a different root for the same log size.
-    fn report_conflicting_root(&mut self, vote: &Cose<Vote>) {
+    fn report_conflicting_root(&mut self, vote: &Signed<Vote>) {
         let Some((member, _)) = self.stored_state.member.view.member_by_key(*vote.signer()) else { return };
         let new_vote = vote.payload();
         let mut earlier_votes =
@@ -487,7 +487,7 @@ impl<F: Storage> SigningEngine<F> {
         if !self.tallies.contains_key(&sequence) {
             // Never replace a tally in memory: only that one knows which of its certificates are synced.
             let tally = self.stored_state.tally(block, self.may_sign())?;
-            let stored_votes: Vec<Cose<Vote>> = tally.votes().map(|counted| counted.vote.clone()).collect();
+            let stored_votes: Vec<Signed<Vote>> = tally.votes().map(|counted| counted.vote.clone()).collect();
             self.tallies.insert(sequence, tally);
             for vote in stored_votes {
                 self.record_signature(*vote.signer(), vote.payload().number, vote.bytes())?;

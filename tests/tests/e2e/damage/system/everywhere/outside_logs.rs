@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use fairpost_node::config::Config;
 use fairpost_node::keys::KeyShareFile;
-use fairpost_node::messages::QuorumCertificateBundle;
 use fairpost_node::signing::store::Store;
 use fairpost_node::store::{
     DataDir, Database, DatabaseKind, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, Writer,
@@ -16,6 +15,7 @@ use fairpost_node::store::{
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_tests::{Settings, ctl};
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 
 use super::{ALL_NAMES, DamageCluster};
 use crate::helpers::copy;
