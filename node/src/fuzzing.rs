@@ -14,13 +14,14 @@ use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, KeyId, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_witness::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
-use fairpost_witness::signing::persistent_state::{ReceiptArrivalRecord, StoredPaxosPromise};
+use fairpost_witness::signing::persistent_state::{
+    ReceiptArrivalRecord, StoredPaxosPromise, digest_of_block,
+};
 use fairpost_witness::signing::vote_tally::{CountedVote, Tally, VoteBitmap};
 use prost::Message;
 
 use crate::config::Config;
 use crate::keys::KeyShareFile;
-use crate::signing;
 use crate::signing::misbehavior::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
 use crate::signing::store::{Error as StoreError, Store as WitnessStore, signature_counter_of};
 use crate::state_machine::{IntakeError, SnapshotReader};
@@ -193,16 +194,16 @@ fn values_in_the_ledgers_database() {
 
 /// Reads every record that the witness database has of this block and leaf.
 fn read_witness(store: &WitnessStore, block: &AppliedEntryRecord, leaf: &Leaf) -> Result<(), StoreError> {
-    store.signed(&leaf.exchange, VotingRound::FIRST)?;
+    store.prior_signatures(&leaf.exchange, VotingRound::FIRST)?;
     store.receipt(&leaf.exchange)?;
-    store.stated(&leaf.exchange, leaf.round)?;
-    store.held(&leaf.exchange)?;
+    store.stored_promise(&leaf.exchange, leaf.round)?;
+    store.certificate_location(&leaf.exchange)?;
     store.received_bundle(&leaf.exchange)?;
-    store.acknowledged(&leaf.exchange, leaf.round)?;
+    store.acknowledged_leaf(&leaf.exchange, leaf.round)?;
     store.acknowledgements(&leaf.exchange, leaf.round)?;
-    store.chosen(block)?;
+    store.own_ballot(block)?;
     store.certificate(block)?;
-    store.log()?;
+    store.longest_signed_log()?;
     store.rolled_back().map(drop)
 }
 
@@ -229,14 +230,14 @@ fn values_in_the_witnesss_database() {
     });
     let written = db.runtime.block_on(async {
         let receipt =
-            ReceiptArrivalRecord { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
+            ReceiptArrivalRecord { seen_at: after(3), nro_and_nrr: Some((b"nro".to_vec(), b"nrr".to_vec())) };
         store.put_receipt(&leaf.exchange, &receipt).await?;
         store.choose(&[(block.clone(), leaves.clone())], &[]).await?;
         let mut tally = Tally::new(block.clone());
         tally.add(&world.view, CountedVote { vote: vote.clone(), leaves: leaves.clone() }).unwrap();
         store.put_certificates(&[(tally, leaves)]).await?;
         let (certificate, clock) = (Some(certificate.clone()), after(4));
-        let promise = StoredPaxosPromise { number: 0, certificate, receipt: None, clock };
+        let promise = StoredPaxosPromise { signature_number: 0, certificate, receipt: None, clock };
         store.state(&leaf.exchange, leaf.round, promise, &[]).await?;
         store.acknowledge(&[leaf]).await?;
         store.put_acknowledgements(&[(leaf.exchange, leaf.round, vec![acknowledgement.clone()])]).await?;
@@ -247,7 +248,7 @@ fn values_in_the_witnesss_database() {
     let round = |number: u8| [&exchange[..], &[0, 0, 0, number]].concat();
     db.put("handed", &round(2), &certificate.to_bytes());
 
-    let votes = [&entry[..], signing::store::name(&block).as_bytes()].concat();
+    let votes = [&entry[..], digest_of_block(&block).as_bytes()].concat();
     let records: [(_, _, &[u8]); 12] = [
         ("witness-db-voted", "voted", exchange),
         ("witness-db-promised", "promised", exchange),

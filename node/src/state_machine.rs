@@ -316,7 +316,7 @@ fn to_command_result(outcome: &CommandOutcome, entry_sequence: u64) -> CommandRe
             reason: error.to_string(),
             ..result_of_kind(Kind::Invalid)
         },
-        CommandOutcome::NotOpened(error) => CommandResult {
+        CommandOutcome::RoundRejected(error) => CommandResult {
             sequence: entry_sequence,
             reason: error.to_string(),
             ..result_of_kind(Kind::Invalid)
@@ -337,7 +337,7 @@ fn to_command_result(outcome: &CommandOutcome, entry_sequence: u64) -> CommandRe
             reason: error.to_string(),
             ..result_of_kind(Kind::Invalid)
         },
-        CommandOutcome::UnderRevoked(certificate) => {
+        CommandOutcome::ReliesOnRevoked(certificate) => {
             let reason = format!("certificate {certificate} was revoked");
             CommandResult { sequence: entry_sequence, reason, ..result_of_kind(Kind::Invalid) }
         }

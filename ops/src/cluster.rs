@@ -34,7 +34,7 @@ pub struct Cluster {
     /// The credentials with which calls are made.
     pub operator: OperatorCredentials,
     /// The timeout for a call to one member.
-    pub patience: Duration,
+    pub request_timeout: Duration,
 }
 
 /// A member's name, with its response or the reason why there is none.
@@ -67,7 +67,7 @@ impl Cluster {
         Ok(Self {
             trust: settings::read_trust(trust)?,
             operator: OperatorCredentials::open(operator)?,
-            patience: timeout,
+            request_timeout: timeout,
         })
     }
 
@@ -78,12 +78,16 @@ impl Cluster {
 
     /// The cluster as it was in `epoch`; `None` if there is no such epoch.
     pub fn at(&self, epoch: u32) -> Option<Self> {
-        Some(Self { trust: self.trust.at(epoch)?, operator: self.operator.clone(), patience: self.patience })
+        Some(Self {
+            trust: self.trust.at(epoch)?,
+            operator: self.operator.clone(),
+            request_timeout: self.request_timeout,
+        })
     }
 
     /// A client for a member's admin service. It connects on first use.
     pub(crate) fn admin_client(&self, member: &Member) -> Result<AdminClient<Channel>, String> {
-        self.admin_with_timeout(member, self.patience)
+        self.admin_with_timeout(member, self.request_timeout)
     }
 
     /// Like `admin_client`, but with a custom timeout for slow calls.
@@ -108,21 +112,20 @@ impl Cluster {
             .max_decoding_message_size(MAX_RECORDS_RESPONSE_SIZE))
     }
 
-    /// A channel to `member` whose requests never time out. The cluster's timeout (`patience`) applies only to
-    /// connecting.
+    /// A channel to `member` whose requests never time out. The cluster's timeout applies only to connecting.
     pub(crate) fn channel_without_timeout(&self, member: &Member) -> Result<Channel, String> {
         let options = ChannelOptions {
-            connect_timeout: self.patience,
+            connect_timeout: self.request_timeout,
             request_timeout: None,
             ..ChannelOptions::default()
         };
         self.operator.channel(member, options).map_err(|error| error.to_string())
     }
 
-    /// How long an open stream may be idle: three times the call timeout (`patience`), and at least 30 s. That allows
-    /// for a chunk being read while the previous one is written.
+    /// How long an open stream may be idle: three times the call timeout, and at least 30 s. That allows for a chunk
+    /// being read while the previous one is written.
     pub(crate) fn stream_idle_timeout(&self) -> Duration {
-        self.patience.max(Duration::from_secs(10)).saturating_mul(3)
+        self.request_timeout.max(Duration::from_secs(10)).saturating_mul(3)
     }
 
     /// Fails if the members refuse personal data to this key, which must not look like an outage.
@@ -139,7 +142,7 @@ impl Cluster {
     }
 
     /// Like `call_all`, but for any service: `connect` creates the client for a member. Each call times out after
-    /// `patience`.
+    /// `request_timeout`.
     pub(crate) async fn call_all_with<C, T>(
         &self,
         connect: impl Fn(&Member) -> Result<C, String>,
@@ -155,10 +158,10 @@ impl Cluster {
                     is_key_rejected: status.code() == Code::PermissionDenied,
                 })
             };
-            let timed_out = |_| Err(unreachable(format!("no answer within {:?}", self.patience)));
+            let timed_out = |_| Err(unreachable(format!("no answer within {:?}", self.request_timeout)));
             (
                 member.name.clone(),
-                member_timeout(member, self.patience, request).await.unwrap_or_else(timed_out),
+                member_timeout(member, self.request_timeout, request).await.unwrap_or_else(timed_out),
             )
         });
         let responses = join_all(calls).await;

@@ -122,7 +122,7 @@ pub struct Options {
     /// Whether to start a new attempt even if one is running.
     pub again: bool,
     /// The timeout for a call to one node.
-    pub patience: Duration,
+    pub request_timeout: Duration,
     /// How long to wait for the ceremony to complete.
     pub timeout: Duration,
 }
@@ -216,7 +216,7 @@ pub async fn run(
     // Try the message locally first, so that one which every node would reject is not sent.
     let refused = |refusal: MessageRejection| Error::Refused(refusal.to_string());
     Ceremony::new(proposal.clone()).apply(&begin_message(1)).map_err(refused)?;
-    let nodes = connect(proposal, operator, options.patience)?;
+    let nodes = connect(proposal, operator, options.request_timeout)?;
     let min_confirmations = proposal.quorum().f() + 1;
     // The lowest attempt that this run accepts. With `--again`, it follows from the current one below.
     let mut target_attempt = (!options.again).then_some(1);
@@ -228,11 +228,11 @@ pub async fn run(
     let mut invalid_transcripts = Vec::new();
     let mut download_errors = BTreeMap::new();
     loop {
-        let responses = query_progress(&nodes, options.patience).await;
+        let responses = query_progress(&nodes, options.request_timeout).await;
         for (index, (node, response)) in nodes.iter().zip(&responses).enumerate() {
             let finished = response.as_ref().is_ok_and(|progress| !progress.trust.is_empty());
             if finished && transcript_requested_from.insert(index) {
-                let download = download_transcript(proposal.digest(), node.clone(), options.patience);
+                let download = download_transcript(proposal.digest(), node.clone(), options.request_timeout);
                 downloads.spawn(async move { (index, download.await) });
             }
         }
@@ -270,12 +270,12 @@ pub async fn run(
             if responses.iter().filter(|response| has_finished(response, &verified.trust)).count()
                 >= min_confirmations
             {
-                return Ok(collect_result(proposal, &nodes, verified, options.patience).await);
+                return Ok(collect_result(proposal, &nodes, verified, options.request_timeout).await);
             }
             // The last member to sign may have sent its proof only to this command, so forward the proofs.
             let proofs =
                 verified.transcript.messages().iter().filter(|message| message.kind() == Kind::Proof);
-            submit(&nodes, &responses, &proofs.collect::<Vec<_>>(), options.patience).await;
+            submit(&nodes, &responses, &proofs.collect::<Vec<_>>(), options.request_timeout).await;
         } else if invalid_transcripts.len() >= min_confirmations {
             return Err(invalid_transcripts.remove(0));
         } else {
@@ -288,7 +288,7 @@ pub async fn run(
                 if is_key_determined {
                     return Err(refused(MessageRejection::Fixed { attempt }));
                 }
-                submit(&nodes, &responses, &[&begin_message(target_attempt)], options.patience).await;
+                submit(&nodes, &responses, &[&begin_message(target_attempt)], options.request_timeout).await;
             } else if let Some(progress) = agreed_progress.filter(|progress| !progress.dead.is_empty()) {
                 // The attempt has failed, and `dead` has the reason.
                 let culprits: BTreeSet<String> =

@@ -291,7 +291,7 @@ async fn check_quorum_without(cluster: &Cluster, name: &str) -> Result<(), Error
         if remaining_signers >= quorum_size {
             return Ok(());
         }
-        if started_at.elapsed() >= cluster.patience {
+        if started_at.elapsed() >= cluster.request_timeout {
             let behind = lagging.into_iter().map(|node| node.name).collect();
             return Err(Error::Needed {
                 name: name.to_owned(),

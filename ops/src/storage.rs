@@ -111,16 +111,16 @@ fn client(cluster: &Cluster, member: &Member) -> Result<StorageClient<Channel>, 
     cluster.channel_without_timeout(member).map(StorageClient::new)
 }
 
-/// Awaits a call to `member`'s storage service, for at most the cluster's timeout (`patience`).
+/// Awaits a call to `member`'s storage service, for at most the cluster's timeout.
 async fn call_with_timeout<T>(
     cluster: &Cluster,
     member: &Member,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, String> {
-    match member_timeout(member, cluster.patience, call).await {
+    match member_timeout(member, cluster.request_timeout, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(explain(&status)),
-        Err(_) => Err(format!("no answer within {:?}", cluster.patience)),
+        Err(_) => Err(format!("no answer within {:?}", cluster.request_timeout)),
     }
 }
 
@@ -153,7 +153,7 @@ pub async fn start_scrub(cluster: &Cluster, members: &[Member]) -> Result<(), St
     let calls = members.iter().map(|member| async move {
         let response = member_timeout(
             member,
-            cluster.patience,
+            cluster.request_timeout,
             client(cluster, member).ok()?.start_scrub(StartScrubRequest {}),
         )
         .await;
@@ -260,7 +260,7 @@ pub struct Rebuild<'a> {
     pub delete: bool,
     /// Whether to skip asking the other members.
     pub force: bool,
-    pub patience: Duration,
+    pub request_timeout: Duration,
 }
 
 /// Sets a database of a stopped server aside. Returns where it is kept.
@@ -269,7 +269,7 @@ pub struct Rebuild<'a> {
 ///
 /// If the server is running, or the other members may be unable to supply the data.
 pub async fn rebuild(options: &Rebuild<'_>) -> Result<Vec<PathBuf>, RebuildError> {
-    let (config, cluster) = as_member(options.config, options.patience)?;
+    let (config, cluster) = as_member(options.config, options.request_timeout)?;
     let folder = lock_data_directory(&config, &cluster.trust)?;
     let kind = match options.database {
         Rebuildable::Ledger => DatabaseKind::Ledger,

@@ -275,7 +275,8 @@ mod tests {
     async fn bundle(folder: &Path, configs: &[&str], logs: &[&str]) -> Result<Vec<String>, Error> {
         let paths = |names: &[&str]| names.iter().map(|name| folder.join(name)).collect();
         let options = Options { out: folder.join("bundle.tar"), logs: paths(logs) };
-        let targets = CheckTargets { configs: paths(configs), cluster: None, patience: Duration::ZERO };
+        let targets =
+            CheckTargets { configs: paths(configs), cluster: None, request_timeout: Duration::ZERO };
         let report = doctor::Report { version: 1, worst: doctor::Severity::Ok, checks: vec![] };
         make(&options, &targets, &report, Timestamp::EPOCH).await
     }

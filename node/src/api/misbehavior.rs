@@ -62,7 +62,7 @@ const fn wire_kind(kind: MisbehaviorKind) -> BlameKind {
 
 pub(super) fn wire_refusal(record: &RefusalRecord) -> Refusal {
     Refusal {
-        asked: record.asked.word().to_owned(),
+        asked: record.asked.name().to_owned(),
         exchange: record.exchange.as_bytes().to_vec(),
         round: record.round.get(),
         reason: record.refusal.reason().to_owned(),

@@ -22,7 +22,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use fairpost_witness::epoch::tenure::EpochResponsibleForMail;
 use fairpost_witness::ledger::{RecordedMailOutcome, voting_round};
 use fairpost_witness::messages::ReceivedVote;
-use fairpost_witness::messages::quorum_certificate::OWN;
+use fairpost_witness::messages::quorum_certificate::OWN_CERTIFICATE_TIMEOUT;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
@@ -150,7 +150,7 @@ impl Peer for PeerService {
             matches!(command, Command::Party(client_command)
                 if tenure.owner_of(&client_command.nro) == EpochResponsibleForMail::Next)
         };
-        if tenure.ends().is_some() && commands.iter().any(is_for_next_epoch) {
+        if tenure.end_time().is_some() && commands.iter().any(is_for_next_epoch) {
             return Err(error::unavailable(
                 "a reconfiguration has moved this mail to the cluster's new members, so the old ones cannot decide \
                  its outcome",
@@ -220,7 +220,7 @@ impl Peer for PeerService {
         };
         let first_sequence = sequences.first().copied();
         let (in_memory, on_disk) =
-            split_by_location(sequences, |sequence| self.contact.witness.is_held(*sequence));
+            split_by_location(sequences, |sequence| self.contact.witness.is_tally_loaded(*sequence));
         let votes_and_acks = collect_votes(&self.contact.witness, in_memory);
         let (mut votes, mut acknowledgements) = votes_and_acks.map_err(error::internal)?;
         if !on_disk.is_empty() {
@@ -443,10 +443,10 @@ async fn wait_for_share_source(
     if let Ok(Some((verdict, token))) = witness.token(&id) {
         return (id, ShareSource::Token(verdict, token));
     }
-    // With another member's quorum certificate (a bundle), wait only briefly (`OWN`) for a local one: the local log may
-    // never get it, or may have an earlier round.
+    // With another member's quorum certificate (a bundle), wait only briefly (`OWN_CERTIFICATE_TIMEOUT`) for a local
+    // one: the local log may never get it, or may have an earlier round.
     let has_bundle = matches!(witness.has_bundle(&id), Ok(true));
-    let timeout = if has_bundle { timeout.min(OWN) } else { timeout };
+    let timeout = if has_bundle { timeout.min(OWN_CERTIFICATE_TIMEOUT) } else { timeout };
     let certified_outcome = tokio::time::timeout(timeout, witness.certified(&id)).await;
     let source = match certified_outcome {
         _ if has_bundle => ShareSource::Bundle,

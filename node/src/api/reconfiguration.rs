@@ -284,7 +284,7 @@ impl Epochs for ReconfigurationService {
         let mut delay = Duration::ZERO;
         if let Some(previous_engine) = self.engines.get(epoch - 1) {
             // Opening databases and connections would slow the running epoch if all members did it at once.
-            if clock::now().plus(STAGGERED_START_LEAD) < signed_config.from {
+            if clock::now().plus(STAGGERED_START_LEAD) < signed_config.starts_at {
                 delay = staggered_start::delay(previous_engine.member.index);
             }
             Arc::clone(&previous_engine.member)

@@ -42,7 +42,7 @@ pub(super) async fn revoke(
     let without_log = async {
         // An earlier call has waited already, if it has left the revocation here.
         if !contact.direct_rounds.is_log_stalled()
-            && ledger.tenure().revocations().durable(&certificate).is_none()
+            && ledger.tenure().revocations().synced_revocation(&certificate).is_none()
         {
             sleep(LOG_TIMEOUT).await;
         }
@@ -104,7 +104,7 @@ fn check_scope(ledger: &Ledger, requested_revocation: &ApprovedRevocation) -> Re
         && active_revocations.covers_key(&requested_revocation.to_bytes())
         && key_digests(requested_revocation.certificate())
             .iter()
-            .any(|key| active_revocations.name(key).is_none())
+            .any(|key| active_revocations.revoked_as(key).is_none())
     {
         let message = "its CA has already revoked this certificate, but the key still works in any other: revoke \
             another certificate of that key, or a copy from `openssl x509 -badsig -in FILE -out copy.crt`";

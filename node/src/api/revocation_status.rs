@@ -26,7 +26,7 @@ impl Revocations for RevocationsService {
         for certificate in request.into_inner().certificates {
             let Some(digest) = Digest::from_slice(&certificate) else { continue };
             // A certificate has several digests. Use the one under which its revocation is stored.
-            let digest = active_revocations.name(&digest).unwrap_or(digest);
+            let digest = active_revocations.revoked_as(&digest).unwrap_or(digest);
             let mut recorded_at = None;
             if ledger.is_revoked(&digest).map_err(error::internal)? {
                 recorded_at =
@@ -34,13 +34,13 @@ impl Revocations for RevocationsService {
             }
             let revoked_at = inherited_revocations
                 .get(&digest)
-                .map(|revocation| revocation.since)
+                .map(|revocation| revocation.revoked_at)
                 .into_iter()
                 .chain(recorded_at)
                 .min();
             // Truncating a fork may have removed a durable revocation, and its date, from the ledger.
             if let Some(revoked_at) =
-                revoked_at.or_else(|| active_revocations.durable(&digest).map(|_| Timestamp::EPOCH))
+                revoked_at.or_else(|| active_revocations.synced_revocation(&digest).map(|_| Timestamp::EPOCH))
             {
                 revoked.push(RevokedCertificate { certificate, recorded_millis: revoked_at.millis() });
             }

@@ -278,7 +278,7 @@ impl SequencerTask {
             epoch: self.options.view.epoch(),
             term,
             sequence: state.sequence + 1,
-            previous: state.head,
+            previous: state.header_digest,
             time: clock::now().max(state.time),
             batch: Digest::of(&batch),
         };

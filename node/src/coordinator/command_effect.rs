@@ -234,7 +234,7 @@ mod tests {
                     CommandOutcome::TooLate { .. } => Kind::TooLate,
                     CommandOutcome::TooEarly { .. } => Kind::TooEarly,
                     // The coordinator confirms this from its own ledger.
-                    CommandOutcome::UnderRevoked(_) => continue,
+                    CommandOutcome::ReliesOnRevoked(_) => continue,
                     _ => {
                         assert_eq!(progress(&ledger), Progress::Recorded, "{effect:?} at {now}");
                         recorded.insert(std::mem::discriminant(&effect));

@@ -67,7 +67,7 @@ impl LeaderDuty {
     }
 
     /// Whether the leader has yet to order the command, and is responsible for the delay.
-    pub(super) fn is_owed(&self) -> bool {
+    pub(super) fn awaits_leader(&self) -> bool {
         self.may_participate() && self.is_pending()
     }
 }

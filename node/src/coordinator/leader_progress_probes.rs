@@ -137,7 +137,7 @@ impl LeaderProbes {
         let Some(permit) = self.requested_probes.per_requester.take(member) else { return };
         let Some(running_guard) = self.requested_probes.per_subject.take((member, effect)) else { return };
         let duty = LeaderDuty { coordinator: coordinator.clone(), command, effect };
-        if duty.is_owed() {
+        if duty.awaits_leader() {
             tokio::spawn(async move {
                 let _guards = (permit, running_guard);
                 Box::pin(probe(&duty)).await;
@@ -194,7 +194,7 @@ async fn probe(duty: &LeaderDuty) {
     let timer = coordinator.timers.start();
     // Poll, because no single event covers the ledger, direct rounds and the hand-over.
     let duty_ended = async {
-        while duty.is_owed() {
+        while duty.awaits_leader() {
             sleep(super::RETRY_DELAY).await;
         }
     };

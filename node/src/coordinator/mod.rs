@@ -172,7 +172,7 @@ impl RequestCoordinator {
     fn check_revocations(&self, command: &ClientCommand) -> Result<(), Status> {
         let ClientCommand { verdict, nro, evidence } = command;
         let revoked_certificate =
-            self.ledger.tenure().revocations().forbid(*verdict, nro, evidence.as_deref());
+            self.ledger.tenure().revocations().find_revoked(*verdict, nro, evidence.as_deref());
         let Some(certificate) = revoked_certificate else { return Ok(()) };
         let exchange = Signed::<Nro>::parse(nro).map_err(error::internal)?.payload().terms.exchange();
         let is_certified = self.is_certified_anywhere(&exchange).map_err(error::internal)?;
@@ -224,8 +224,11 @@ impl RequestCoordinator {
     pub fn may_deny(&self, exchange: &ExchangeId) -> Result<(), Status> {
         let recovery_reason = self.consensus.recovering();
         let state = self.witness.engine(|engine| engine.state().clone());
-        let reason_to_doubt =
-            self.witness.stored_state().doubt(exchange, &state, recovery_reason).map_err(error::internal)?;
+        let reason_to_doubt = self
+            .witness
+            .stored_state()
+            .denial_obstacle(exchange, &state, recovery_reason)
+            .map_err(error::internal)?;
         if reason_to_doubt.is_some()
             && self.witness.stored_state().has_certificate(exchange).map_err(error::internal)?
             && let Some(attempt) = self.collector.attempt_outside_ledger(*exchange)
@@ -408,7 +411,7 @@ impl RequestCoordinator {
             loop {
                 tokio::time::sleep(LATE_TOKEN_THRESHOLD).await;
                 if !self.has_left_log(exchange) {
-                    self.rounds.stuck(*exchange);
+                    self.rounds.report_stuck(*exchange);
                 }
             }
         });
@@ -425,7 +428,7 @@ impl RequestCoordinator {
                 Err(collect_signature_shares::Error::TooFew { needed, found }) => {
                     debug!(%exchange, needed, found, "too few members sent their share of the threshold signature; \
                         retrying");
-                    self.rounds.stuck(*exchange);
+                    self.rounds.report_stuck(*exchange);
                     missing_shares_gauge.get_or_insert_with(metrics::GaugeGuard::begin);
                     tokio::time::sleep(RETRY_DELAY).await;
                 }

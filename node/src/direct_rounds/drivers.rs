@@ -177,7 +177,7 @@ impl DriverTask {
                 return Ok(false);
             } else if attempts.in_flight.is_empty() && witness.ledger().standing(&self.exchange)?.is_some() {
                 // The log's next round may be in a long backoff, and should come first.
-                self.direct_rounds.0.options.round_trigger.stuck(self.exchange);
+                self.direct_rounds.0.options.round_trigger.report_stuck(self.exchange);
             }
             // The driver's timers advance only with a turn.
             let now = ClockReading { instant: turn_began_at, ..self.now() };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fairpost_witness::direct::{InvalidMessage, PermittedReply, VerifiedCall};
 use fairpost_witness::messages::advance::{self, AdvanceReply, AdvanceRequest};
-use fairpost_witness::signing::engine::ROUND_TIME;
+use fairpost_witness::signing::engine::MIN_ROUND_TIMEOUT;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -23,7 +23,7 @@ pub(crate) const MAX_CALLS_PER_MEMBER: usize = 512;
 /// A call counts once against that limit for each of these, so that the limit bounds the memory too.
 const BYTES_PER_CALL: usize = 64 * 1024;
 /// The previous epoch gets as long to answer as before a vote in the log.
-const CONSULT_TIMEOUT: Duration = ROUND_TIME;
+const CONSULT_TIMEOUT: Duration = MIN_ROUND_TIMEOUT;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {

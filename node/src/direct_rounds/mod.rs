@@ -158,7 +158,7 @@ impl DirectRounds {
         let record = DecidedMailRecord {
             leaf,
             sequence: 0,
-            place: 0,
+            leaf_index: 0,
             nro: nro.unwrap_or_default(),
             evidence,
             dropped,

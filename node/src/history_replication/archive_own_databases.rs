@@ -210,7 +210,7 @@ impl HistoryReplicator {
                     ))?;
                 let next =
                     entries.last().map(|last| last.entry.sequence + 1).filter(|next| *next <= last_sequence);
-                store.put_entries(&engine.view, AppendPolicy::From(&engine.name), entries)?;
+                store.put_entries(&engine.view, AppendPolicy::ExtendFrom(&engine.name), entries)?;
                 if next.is_none() {
                     engine.archive_unlogged_proofs(&store)?;
                     // Flush now, because the ledger may be deleted next.

@@ -174,7 +174,11 @@ impl PastEpochDownload<'_> {
                     });
                 }
             }
-            store.put_entries(&view, origin.as_deref().map_or(AppendPolicy::No, AppendPolicy::From), entries)
+            store.put_entries(
+                &view,
+                origin.as_deref().map_or(AppendPolicy::KeepVerdictsOnly, AppendPolicy::ExtendFrom),
+                entries,
+            )
         };
         Ok(background_work::spawn_for(self.offer.verdicts, write_entries).await??)
     }

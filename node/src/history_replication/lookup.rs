@@ -35,7 +35,7 @@ impl HistoryReplicator {
         is_frozen: bool,
     ) -> Result<Option<VerdictRecord>, Error> {
         for engine in self.engines().iter().filter(|engine| engine.ledger.tenure().is_frozen() == is_frozen) {
-            found = engine.witness.stored_state().improve(exchange, found)?;
+            found = engine.witness.stored_state().best_record(exchange, found)?;
         }
         Ok(found)
     }

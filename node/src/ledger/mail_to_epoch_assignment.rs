@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_witness::epoch::tenure::{
-    EpochResponsibleForMail, HandoverStage, InheritedMailStatus, Tenure, created,
+    EpochResponsibleForMail, HandoverStage, InheritedMailStatus, Tenure, creation_time,
 };
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -33,7 +33,7 @@ impl Deref for EpochTimeRange {
 /// What the previous epoch's members [report](crate::reconfiguration::state_transfer) about its exchanges.
 pub trait PreviousEpochState: Send + Sync {
     /// Whether this epoch has inherited the exchange, as far as is known.
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
+    fn inherited_status(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
     /// Whether the state transfer is complete, so that the previous epoch need not be queried any more.
     fn are_complete(&self) -> bool;
     /// Queries the previous epoch's members once about this exchange. Its status may remain unknown.
@@ -47,18 +47,18 @@ impl EpochTimeRange {
 
     /// Which epoch decides the mail of this NRO.
     pub fn owner_of(&self, nro: &[u8]) -> EpochResponsibleForMail {
-        self.tenure.owner_of(nro, |exchange, created| self.ownership(exchange, created))
+        self.tenure.owner_of(nro, |exchange, created| self.inherited_status(exchange, created))
     }
 
     /// Whether the NRO is older than this epoch, so that finding its owner may read the disk.
     pub fn may_be_in_history(&self, nro: &[u8]) -> bool {
         self.is_bounded()
-            && created(nro).is_some_and(|time| self.owner(time) == EpochResponsibleForMail::Before)
+            && creation_time(nro).is_some_and(|time| self.epoch_at(time) == EpochResponsibleForMail::Earlier)
     }
 
     /// Whether this epoch's tenure lets this server vote on the mail of this NRO.
     pub fn votes_for(&self, nro: &[u8]) -> bool {
-        self.tenure.votes_for(nro, |exchange, created| self.ownership(exchange, created))
+        self.tenure.votes_for(nro, |exchange, created| self.inherited_status(exchange, created))
     }
 
     /// Whether this server has completed the state transfer.
@@ -76,14 +76,15 @@ impl EpochTimeRange {
         self.closings.get()?.upgrade()
     }
 
-    pub(crate) fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
-        self.closings().map_or(InheritedMailStatus::Unknown, |closings| closings.ownership(exchange, created))
+    pub(crate) fn inherited_status(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+        self.closings()
+            .map_or(InheritedMailStatus::Unknown, |closings| closings.inherited_status(exchange, created))
     }
 
     /// Whether this epoch has inherited the exchange of this NRO. `None` unless it was created before a handover by
     /// state transfer.
-    pub fn ownership_of(&self, nro: &[u8]) -> Option<InheritedMailStatus> {
-        self.awaiting_closings(nro).map(|(exchange, created)| self.ownership(&exchange, created))
+    pub fn inherited_status_of(&self, nro: &[u8]) -> Option<InheritedMailStatus> {
+        self.awaiting_closings(nro).map(|(exchange, created)| self.inherited_status(&exchange, created))
     }
 
     /// Whether an exchange may be [unknown](InheritedMailStatus::Unknown).
@@ -93,7 +94,7 @@ impl EpochTimeRange {
 
     /// Queries the previous epoch about the exchange of this NRO, if its status is unknown.
     pub async fn consult(&self, nro: &[u8]) {
-        if self.ownership_of(nro) == Some(InheritedMailStatus::Unknown)
+        if self.inherited_status_of(nro) == Some(InheritedMailStatus::Unknown)
             && let Some((closings, (exchange, _))) = self.closings().zip(self.awaiting_closings(nro))
         {
             closings.consult(exchange).await;
@@ -101,8 +102,8 @@ impl EpochTimeRange {
     }
 
     /// Moves to `stage`, unless this server has frozen.
-    pub fn reach(&self, stage: HandoverStage) {
-        self.tenure.reach(stage);
+    pub fn advance_to(&self, stage: HandoverStage) {
+        self.tenure.advance_to(stage);
         self.stage_changed.send_replace(());
     }
 
@@ -128,40 +129,40 @@ mod tests {
     fn each_exchange_has_one_epoch() {
         let (one, two, three) =
             (EpochTimeRange::default(), EpochTimeRange::default(), EpochTimeRange::default());
-        let end = |seconds, is_agreed| EpochEndTime { with: after(seconds), is_agreed };
+        let end = |seconds, is_agreed| EpochEndTime { last_creation_time: after(seconds), is_agreed };
         let nro = TestSigners::new().nro(1);
         assert_eq!(one.owner_of(nro.bytes()), EpochResponsibleForMail::This);
-        one.end(end(5, false));
-        assert_eq!(one.owner(after(6)), EpochResponsibleForMail::Next);
+        one.set_end(end(5, false));
+        assert_eq!(one.epoch_at(after(6)), EpochResponsibleForMail::Next);
         one.cancel_end();
-        assert_eq!(one.owner(after(6)), EpochResponsibleForMail::This);
+        assert_eq!(one.epoch_at(after(6)), EpochResponsibleForMail::This);
         // An agreed end can be neither moved nor cancelled.
-        one.end(end(10, true));
-        one.end(end(99, false));
+        one.set_end(end(10, true));
+        one.set_end(end(99, false));
         one.cancel_end();
-        two.begin(after(10));
-        two.end(end(20, true));
-        three.begin(after(20));
+        two.set_boundary(after(10));
+        two.set_end(end(20, true));
+        three.set_boundary(after(20));
         for second in 0..30 {
-            let owners = [&one, &two, &three].map(|tenure| tenure.owner(after(second)));
+            let owners = [&one, &two, &three].map(|tenure| tenure.epoch_at(after(second)));
             assert_eq!(
                 owners.iter().filter(|owner| **owner == EpochResponsibleForMail::This).count(),
                 1,
                 "{second}"
             );
         }
-        assert_eq!(one.owner(after(11)), EpochResponsibleForMail::Next);
-        assert_eq!(two.owner_of(nro.bytes()), EpochResponsibleForMail::Before, "created at {CREATED}");
+        assert_eq!(one.epoch_at(after(11)), EpochResponsibleForMail::Next);
+        assert_eq!(two.owner_of(nro.bytes()), EpochResponsibleForMail::Earlier, "created at {CREATED}");
         assert_eq!(two.owner_of(b"no NRO"), EpochResponsibleForMail::This);
     }
 
     #[test]
     fn a_promised_end_outlasts_a_later_agreement() {
         let tenure = EpochTimeRange::default();
-        tenure.keep_promised_end(after(5));
-        tenure.end(EpochEndTime { with: after(10), is_agreed: true });
+        tenure.set_promised_end(after(5));
+        tenure.set_end(EpochEndTime { last_creation_time: after(10), is_agreed: true });
         assert_eq!(
-            [5, 6].map(|second| tenure.owner(after(second))),
+            [5, 6].map(|second| tenure.epoch_at(after(second))),
             [EpochResponsibleForMail::This, EpochResponsibleForMail::Next]
         );
     }
@@ -169,14 +170,14 @@ mod tests {
     #[test]
     fn a_frozen_server_never_votes_again() {
         let (nro, tenure) = (TestSigners::new().nro(1), EpochTimeRange::default());
-        tenure.end(EpochEndTime { with: after(10), is_agreed: true });
+        tenure.set_end(EpochEndTime { last_creation_time: after(10), is_agreed: true });
         let state = || (tenure.votes_for(nro.bytes()), tenure.has_stopped());
         assert_eq!(state(), (true, false));
-        tenure.reach(HandoverStage::Stopped);
+        tenure.advance_to(HandoverStage::Stopped);
         assert_eq!(state(), (true, true));
         assert!(!tenure.votes_for(b""), "an erased NRO gets no vote");
-        tenure.reach(HandoverStage::Frozen);
-        tenure.reach(HandoverStage::Stopped);
+        tenure.advance_to(HandoverStage::Frozen);
+        tenure.advance_to(HandoverStage::Stopped);
         assert_eq!(state(), (false, true));
     }
 }

@@ -37,12 +37,12 @@ pub fn decided(outcomes: &[CommandOutcome]) {
             CommandOutcome::TooLate { .. } => "too_late",
             CommandOutcome::TooEarly { .. } => "too_early",
             CommandOutcome::Invalid(_) => "invalid",
-            CommandOutcome::NotOpened(_) => "not_opened",
+            CommandOutcome::RoundRejected(_) => "not_opened",
             CommandOutcome::Upgraded(_) => "upgraded",
             CommandOutcome::NotUpgraded(_) => "not_upgraded",
             CommandOutcome::Revoked(_) => "revoked",
             CommandOutcome::NotRevoked(_) => "not_revoked",
-            CommandOutcome::UnderRevoked(_) => "under_revoked",
+            CommandOutcome::ReliesOnRevoked(_) => "under_revoked",
         };
         counter!("fairpost_decisions_total", "outcome" => outcome).increment(1);
     }

@@ -29,7 +29,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use fairpost_witness::ledger::UnverifiedSnapshotMetadata;
 use fairpost_witness::messages::advance::AdvanceReply;
 use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
-use fairpost_witness::messages::{EVIDENCE, NewVotingRoundReply, ReceivedVote};
+use fairpost_witness::messages::{MAX_EVIDENCE_ITEMS, NewVotingRoundReply, ReceivedVote};
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -368,12 +368,14 @@ impl PeerRpcClient for MemberClients {
             let request = request_with_timeout(STATEMENT_TIMEOUT, GetStatementRequest { exchange, round });
             let response = response_within(STATEMENT_TIMEOUT, client?.get_statement(request)).await?;
             let statement = Signed::parse(&response.statement).map_err(|error| error.to_string())?;
-            // Malformed evidence is treated as absent, and so is any beyond `EVIDENCE`, the limit per statement.
-            let evidence =
-                response.evidence.iter().take(EVIDENCE).filter_map(|bytes| match Command::parse(bytes) {
+            // Malformed evidence is treated as absent, and so is any beyond `MAX_EVIDENCE_ITEMS`, the limit per
+            // statement.
+            let evidence = response.evidence.iter().take(MAX_EVIDENCE_ITEMS).filter_map(|bytes| {
+                match Command::parse(bytes) {
                     Ok(Command::Party(command)) => Some(command).filter(has_valid_size),
                     _ => None,
-                });
+                }
+            });
             Ok(NewVotingRoundReply { statement, evidence: evidence.collect() })
         })
     }

@@ -42,8 +42,8 @@ pub(crate) fn parse_acknowledgement(bytes: &[u8]) -> Result<Signed<QuorumCertifi
 pub(crate) fn encode_bundle(bundle: &QuorumCertificateBundle) -> HandOverRequest {
     HandOverRequest {
         certificate: bundle.certificate().to_bytes(),
-        nro: bundle.demand().nro.clone(),
-        evidence: bundle.demand().evidence.clone().unwrap_or_default(),
+        nro: bundle.command().nro.clone(),
+        evidence: bundle.command().evidence.clone().unwrap_or_default(),
         acknowledgements: bundle.acknowledgements().iter().map(|signed| signed.bytes().to_vec()).collect(),
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn is_settled(files: &EpochFilePaths) -> bool {
 
 /// Whether the owner has retired the previous epoch, or all its mails are past their deadlines.
 pub(super) fn is_previous_given_up(epoch: &Epoch, signed_config: &ClusterSignedConfig) -> bool {
-    epoch.files.is_before_retired() || signed_config.last_deadline_before() < clock::now()
+    epoch.files.is_before_retired() || signed_config.previous_epoch_last_deadline() < clock::now()
 }
 
 /// Version 0.1.0-2 kept no list of inherited revocations: the old members submitted them during the hand-over.
@@ -128,8 +128,8 @@ fn kept_mails(
             .ok()
     };
     let boundary = Boundary::find(&signed_config, history.data_directory(), history).time;
-    let claims = paths.iter().filter_map(open).map(|claims| (claims.since, claims)).collect();
-    Ok(KeptMails::by(claims, previous_view.quorum().q(), boundary))
+    let claims = paths.iter().filter_map(open).map(|claims| (claims.unknown_until, claims)).collect();
+    Ok(KeptMails::from_claims(claims, previous_view.quorum().q(), boundary))
 }
 
 /// Returns how many mails are blocked.
@@ -147,8 +147,9 @@ async fn store(
         verdict_count.is_some()
             && history.has_final_record(exchange, number.saturating_sub(1), true).unwrap_or(false)
     };
-    let since = kept_mails.since;
-    let blocked_state = PreviousEpochMailState { is_blocked: true, ..PreviousEpochMailState::nothing(since) };
+    let unknown_until = kept_mails.unknown_until;
+    let blocked_state =
+        PreviousEpochMailState { forbids_verdict: true, ..PreviousEpochMailState::blank(unknown_until) };
     let (mut ops, mut blocked) = (WriteOps::new(), 0);
     for exchange in claims_file::merge(&kept_mails.claims, kept_mails.min_claimants) {
         let exchange = exchange.map_err(|error| store::Error::io(&epoch.config.data, &error))?;
@@ -161,7 +162,7 @@ async fn store(
             writer.write(std::mem::take(&mut ops), Durability::Synced).await?;
         }
     }
-    previous_epoch::put_completion(&mut ops, (since, verdict_count.unwrap_or_default()));
+    previous_epoch::put_completion(&mut ops, (unknown_until, verdict_count.unwrap_or_default()));
     writer.write(ops, Durability::Synced).await?;
     Ok(blocked)
 }

@@ -13,7 +13,7 @@ use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::trust::Trust;
 use fairpost_witness::epoch::next_view::start_after_loss;
-use fairpost_witness::epoch::tenure::created;
+use fairpost_witness::epoch::tenure::creation_time;
 use tracing::warn;
 
 use super::directory_layout;
@@ -34,22 +34,21 @@ pub(crate) struct Boundary {
 }
 
 impl Boundary {
-    /// The latest of this epoch's start (`from`), all earlier starts, and the creation times of earlier epochs' mails.
+    /// The latest of this epoch's start, all earlier starts, and the creation times of earlier epochs' mails.
     /// Read errors are only logged, because damage to a past epoch must not keep the server from starting.
     pub(crate) fn find(
         signed_config: &ClusterSignedConfig,
         first_data: &Path,
         history: &HistoryReplicator,
     ) -> Self {
-        let mut boundary = Self { time: signed_config.from, is_out_of_order: false };
+        let mut boundary = Self { time: signed_config.starts_at, is_out_of_order: false };
         let epoch = signed_config.trust.view().epoch();
         let past_epochs =
             directory_layout::later_epochs(first_data).into_iter().filter(|(number, _)| *number < epoch);
         for data in past_epochs.map(|(_, directory)| directory.join("data")).chain([first_data.to_owned()]) {
             match EpochFilePaths::new(&data).signed_config(&signed_config.trust) {
-                Ok(past_config) => {
-                    boundary.raise(past_config.map_or(Timestamp::EPOCH, |past_config| past_config.from), true)
-                }
+                Ok(past_config) => boundary
+                    .raise(past_config.map_or(Timestamp::EPOCH, |past_config| past_config.starts_at), true),
                 Err(error) => warn!(%error, "cannot compare this epoch's start with an earlier one"),
             }
         }
@@ -99,7 +98,7 @@ impl Boundary {
             "epoch {} starts out of order, so mails sealed from {} to {} may have two verdicts: run `fairpostctl \
              audit`, and then `fairpostctl key refresh`",
             signed_config.trust.view().epoch(),
-            signed_config.from,
+            signed_config.starts_at,
             self.time
         );
         conditions.set(ConditionKind::Epoch, ALARM_SUBJECT, text);

@@ -243,7 +243,7 @@ impl ReconfigurationDriver {
         end_epoch(self.ending.ledger.tenure(), locally_signed_view.as_ref(), Some(signed_config));
         self.newest.send_replace(Arc::new(signed_config.trust.clone()));
         self.successor.succession.changed.notify_one();
-        info!(epoch = next_view.epoch(), from = %signed_config.from, "the new cluster configuration is signed: its \
+        info!(epoch = next_view.epoch(), from = %signed_config.starts_at, "the new cluster configuration is signed: its \
             members handle the mails created after it takes effect");
         Ok(true)
     }
@@ -266,8 +266,8 @@ impl ReconfigurationDriver {
         Ok(self.successor.prepare(&change)?)
     }
 
-    /// Announces the next view and the proof of its start (`starts`) to the other members that leave, and to all
-    /// members of the next epoch. Retries each until it acknowledges.
+    /// Announces the next view and the proof of its start to the other members that leave, and to all members of the
+    /// next epoch. Retries each until it acknowledges.
     async fn announce_view(self: Arc<Self>, signed_config: ClusterSignedConfig, delay: Duration) {
         let driver = Arc::clone(&self);
         let next_trust = signed_config.trust.clone();
@@ -280,7 +280,7 @@ impl ReconfigurationDriver {
             () = sleep(delay) => {}
         }
         let request =
-            BeginEpochRequest { trust: signed_config.trust.to_bytes(), starts: signed_config.starts };
+            BeginEpochRequest { trust: signed_config.trust.to_bytes(), starts: signed_config.start_proof };
         let peers = member_clients(self.ending.trust.view(), Some(self.index), &self.credentials);
         let next_members = member_clients(signed_config.trust.view(), None, &self.credentials);
         let is_staying = |index: &u16| {
@@ -316,7 +316,7 @@ pub fn end_epoch(
     locally_signed_view: Option<&epoch_files::SignedNextConfig>,
     agreed_config: Option<&ClusterSignedConfig>,
 ) {
-    tenure.end_with(locally_signed_view, agreed_config);
+    tenure.set_end_from_next_view(locally_signed_view, agreed_config);
 }
 
 pub(super) fn request_with_timeout<T>(message: T) -> Request<T> {

@@ -150,12 +150,16 @@ impl EpochFilePaths {
             View::parse_view(&view, trust.cluster()).map_err(|error| corruption_error(error.to_string()))?;
         let start = start_bytes.try_into().ok().map(u64::from_be_bytes).and_then(Timestamp::from_millis);
         let start = start.ok_or_else(|| corruption_error("the file has no timestamp".into()))?;
-        Ok(Some(SignedNextConfig { view, from: start }))
+        Ok(Some(SignedNextConfig { view, starts_at: start }))
     }
 
-    /// Durably records the view that this server is signing, and its start time (`from`).
+    /// Durably records the view that this server is signing, and its start time.
     pub fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Error> {
-        write_pair(&self.locally_signed_view, successor.view.bytes(), &successor.from.millis().to_be_bytes())
+        write_pair(
+            &self.locally_signed_view,
+            successor.view.bytes(),
+            &successor.starts_at.millis().to_be_bytes(),
+        )
     }
 
     /// This server's signature share on the next view. It is stored because it may be requested after the key share is
@@ -204,12 +208,12 @@ impl EpochFilePaths {
         Ok(next.filter(|next| !next.trust.conflicts_with(verified_trust)))
     }
 
-    /// Durably stores the next epoch's trust file and the proof of its start (`starts`).
+    /// Durably stores the next epoch's trust file and the proof of its start.
     pub fn put_next(&self, next: &ClusterSignedConfig) -> Result<(), Error> {
-        write_pair(&self.next_config, &next.trust.to_bytes(), &next.starts)
+        write_pair(&self.next_config, &next.trust.to_bytes(), &next.start_proof)
     }
 
-    /// This epoch's signed view and start time (`from`), or `None` for the first epoch. After a disaster recovery, the
+    /// This epoch's signed view and start time, or `None` for the first epoch. After a disaster recovery, the
     /// start is the later of the approved one and the one that this server has stored. Views that are in
     /// `verified_trust` are not verified again.
     pub fn signed_config(&self, verified_trust: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
@@ -218,8 +222,8 @@ impl EpochFilePaths {
         if let Some(signed_config) =
             signed_config.as_mut().filter(|signed_config| signed_config.is_after_loss())
         {
-            signed_config.from =
-                self.start_after_loss()?.unwrap_or(signed_config.from).max(signed_config.from);
+            signed_config.starts_at =
+                self.start_after_loss()?.unwrap_or(signed_config.starts_at).max(signed_config.starts_at);
         }
         Ok(signed_config)
     }
@@ -254,10 +258,10 @@ impl EpochFilePaths {
             .map_or(0, |signed_config| signed_config.trust.view().epoch()))
     }
 
-    /// Durably stores this epoch's signed view and the proof of its start (`starts`).
+    /// Durably stores this epoch's signed view and the proof of its start.
     pub fn put_own(&self, signed_config: &ClusterSignedConfig) -> Result<(), Error> {
         let start = if signed_config.is_after_loss() { self.start_after_loss()? } else { None };
-        self.write_own_config(&signed_config.trust.to_bytes(), &signed_config.starts, start)
+        self.write_own_config(&signed_config.trust.to_bytes(), &signed_config.start_proof, start)
     }
 
     /// Writes this epoch's trust file and start proof. After a disaster recovery it appends `recovery_start` and a

@@ -92,16 +92,16 @@ impl EpochHandover {
         let exporter = StateExporter::new(ledger.clone(), witness.clone(), history.clone(), importer.clone());
         let is_frozen = watch::Sender::new(options.files.is_frozen());
         if *is_frozen.borrow() {
-            ledger.tenure().freeze_synced();
+            ledger.tenure().mark_freeze_synced();
         }
         Self { options: Arc::new(options), shares_unneeded, exporter, is_frozen }
     }
 
-    /// The next epoch's start time, which is this epoch's end (`with`), and this server's progress in the handover.
+    /// The next epoch's start time, which is this epoch's end, and this server's progress in the handover.
     pub fn next_epoch(&self) -> Option<NextEpoch> {
         let tenure = self.options.ledger.tenure();
-        tenure.ends().map(|end| NextEpoch {
-            from_millis: end.with.millis(),
+        tenure.end_time().map(|end| NextEpoch {
+            from_millis: end.last_creation_time.millis(),
             is_agreed: end.is_agreed,
             has_stopped: tenure.has_stopped(),
             is_settled: self.shares_unneeded.load(Ordering::Relaxed),
@@ -111,13 +111,14 @@ impl EpochHandover {
 
     /// When this epoch began; none if it is the first.
     pub fn begins(&self) -> Option<Timestamp> {
-        self.options.begun.as_ref().map(|signed_config| signed_config.from)
+        self.options.begun.as_ref().map(|signed_config| signed_config.starts_at)
     }
 
     /// Why a recovered epoch is not ready, if its start has not passed: no epoch would decide a mail that is sealed
     /// before it.
     pub(crate) fn awaits_start(&self) -> Option<String> {
-        let start = self.options.begun.as_ref().filter(|signed_config| signed_config.is_after_loss())?.from;
+        let start =
+            self.options.begun.as_ref().filter(|signed_config| signed_config.is_after_loss())?.starts_at;
         // Creation times are rounded down to a second.
         (clock::now().seconds() <= start.seconds())
             .then(|| format!("the recovered cluster decides only mails that are sealed after {start}"))
@@ -125,35 +126,35 @@ impl EpochHandover {
 
     /// The proof of when this epoch began; none if it is the first.
     pub fn starts(&self) -> Option<Vec<u8>> {
-        self.options.begun.as_ref().map(|signed_config| signed_config.starts.clone())
+        self.options.begun.as_ref().map(|signed_config| signed_config.start_proof.clone())
     }
 
     /// The importer of the previous epoch's mails, whose results other members may ask for. `None` if there is none, or
-    /// if this server may have signed more than it remembers (`has_forgotten`).
+    /// if this server may have signed more than it remembers.
     pub fn importer(&self) -> Option<Arc<StateImporter>> {
-        self.options.inheritance.clone().filter(|_| !self.options.witness.has_forgotten())
+        self.options.inheritance.clone().filter(|_| !self.options.witness.may_have_lost_state())
     }
 
-    /// When the last exchange of this epoch expires, once its end time (`with`) is agreed.
+    /// When the last exchange of this epoch expires, once its end time is agreed.
     pub fn last_deadline(&self) -> Option<Timestamp> {
-        let end = self.options.ledger.tenure().ends().filter(|end| end.is_agreed)?;
-        Some(fairpost_proto::epoch::last_deadline(self.options.trust.view(), end.with))
+        let end = self.options.ledger.tenure().end_time().filter(|end| end.is_agreed)?;
+        Some(fairpost_proto::epoch::last_deadline(self.options.trust.view(), end.last_creation_time))
     }
 
     /// When the last exchange of the previous epoch expires. `None` if there is no such epoch, or its members were
     /// lost.
-    pub fn last_deadline_before(&self) -> Option<Timestamp> {
+    pub fn previous_epoch_last_deadline(&self) -> Option<Timestamp> {
         self.options
             .begun
             .as_ref()
             .filter(|signed_config| !signed_config.is_after_loss())
-            .map(ClusterSignedConfig::last_deadline_before)
+            .map(ClusterSignedConfig::previous_epoch_last_deadline)
     }
 
     /// Whether this epoch has stopped waiting for the previous one: that was lost or manually retired, or its last
     /// deadline has passed.
     pub fn has_given_up_before(&self) -> bool {
-        self.last_deadline_before()
+        self.previous_epoch_last_deadline()
             .is_none_or(|deadline| deadline < self.options.ledger.state().time.min(clock::now()))
             || self.options.files.is_before_retired()
     }
@@ -172,7 +173,7 @@ impl EpochHandover {
     /// Whether this epoch will never be allowed to decide an exchange of an earlier one: that epoch retains it, or
     /// nothing more is expected from the old members.
     pub fn can_never_take_over(&self, exchange: &ExchangeId, created_at: Timestamp) -> bool {
-        self.options.ledger.tenure().ownership(exchange, created_at) == InheritedMailStatus::Earlier
+        self.options.ledger.tenure().inherited_status(exchange, created_at) == InheritedMailStatus::Earlier
             || self.has_given_up_before()
     }
 
@@ -197,9 +198,9 @@ impl EpochHandover {
     }
 
     /// Returns the exporter that serves this member's closings to the next epoch, once this server has frozen. Waits
-    /// briefly for the freeze. Fails at once if this server cannot give closings (`will_close`).
+    /// briefly for the freeze. Fails at once if this server cannot give closings.
     pub async fn closer(&self) -> Result<&StateExporter, Status> {
-        if !self.options.witness.engine(SigningEngine::will_close) {
+        if !self.options.witness.engine(SigningEngine::gives_closings) {
             let message = "this server cannot determine what it signed under the requested cluster \
                 configuration (epoch)";
             return Err(error::precondition("other_epoch", message.into(), &[]));
@@ -228,17 +229,17 @@ impl EpochHandover {
         }
     }
 
-    /// Waits until the next epoch's view is signed, and this epoch's end time (`with`) has passed.
+    /// Waits until the next epoch's view is signed, and this epoch's end time has passed.
     async fn wait_for_epoch_end(&self) {
         let (own_epoch, tenure) = (self.options.trust.view().epoch(), self.options.ledger.tenure());
         let mut newest_trust = self.options.newest.clone();
         let is_signed = newest_trust.wait_for(|trust| trust.view().epoch() > own_epoch).await.is_ok();
-        let Some(epoch_end) = tenure.ends().filter(|_| is_signed) else { return pending().await };
+        let Some(epoch_end) = tenure.end_time().filter(|_| is_signed) else { return pending().await };
         // After a disaster recovery, first pool the revocations. An import of closings outlasts the freeze.
         if !tenure.has_closings() {
             tenure.revocations().completed().await;
         }
-        backoff::sleep_until_wall_time(epoch_end.with).await;
+        backoff::sleep_until_wall_time(epoch_end.last_creation_time).await;
     }
 
     /// Briefly lets in-flight exchanges finish, then durably stops voting and giving signature shares in this epoch.
@@ -249,7 +250,7 @@ impl EpochHandover {
         }
         let drain = async {
             let sequencer_guard = sequencer.pause().await;
-            ledger.tenure().reach(HandoverStage::Stopped);
+            ledger.tenure().advance_to(HandoverStage::Stopped);
             drop(sequencer_guard);
             self.catch_up().await;
             let backoff = Backoff::new();
@@ -258,7 +259,7 @@ impl EpochHandover {
             }
         };
         let _ = timeout(DRAIN_TIMEOUT, Box::pin(drain)).await;
-        ledger.tenure().reach(HandoverStage::Stopped);
+        ledger.tenure().advance_to(HandoverStage::Stopped);
         let backoff = Backoff::new();
         // The witness refuses to freeze until all that it has signed is known to be on its disk.
         let try_freeze = || async {
@@ -269,13 +270,13 @@ impl EpochHandover {
             backoff.pause().await;
         }
         // This wakes the tasks that wait for the freeze.
-        ledger.tenure().reach(HandoverStage::Frozen);
+        ledger.tenure().advance_to(HandoverStage::Frozen);
         let files = files.clone();
         retry_blocking("recording that voting has ended under the old cluster configuration", move || {
             files.put_frozen()
         })
         .await;
-        ledger.tenure().freeze_synced();
+        ledger.tenure().mark_freeze_synced();
         self.is_frozen.send_replace(true);
         info!("epoch closed: the members of the new cluster configuration take over the pending mails");
     }

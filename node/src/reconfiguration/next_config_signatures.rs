@@ -120,7 +120,7 @@ mod tests {
                 (0..3).filter_map(|member| verified_signature(member, world.sign(member.into(), start)));
             let signatures: Vec<_> = honest_signatures.chain(verified_signature(3, invalid_start)).collect();
             assert_eq!(signatures[0].view(), view.digest());
-            assert_eq!(agreed(&world.trust(), &signatures).unwrap().unwrap().from, after(1));
+            assert_eq!(agreed(&world.trust(), &signatures).unwrap().unwrap().starts_at, after(1));
         }
     }
 }

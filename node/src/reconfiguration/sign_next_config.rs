@@ -114,15 +114,15 @@ impl NextConfigSigner {
         let files = &RequestFiles(self, request);
         let rules = NextViewRules {
             trust: &self.trust,
-            files,
-            past: self.witness.stored_state(),
+            store: files,
+            stored_state: self.witness.stored_state(),
             clock: &clock::now,
         };
-        let stored_choice = rules.chosen(Timestamp::from_millis(request.from_millis))?;
+        let stored_choice = rules.permit_stored_choice(Timestamp::from_millis(request.from_millis))?;
         let (permit, is_new) = match stored_choice {
             Some(permit) => (permit, false),
             // An empty request only asks what this server has signed.
-            None if request.change.is_empty() => return Err(Error::Nothing),
+            None if request.change.is_empty() => return Err(Error::NoStoredChoice),
             None => {
                 let (proposed_view, start) = parse_request(request)?;
                 let requester = match caller {
@@ -136,7 +136,7 @@ impl NextConfigSigner {
         };
         let choice = permit.subject().clone();
         if is_new {
-            warn!(epoch = choice.view.epoch(), from = %choice.from, "signing the new cluster configuration: its \
+            warn!(epoch = choice.view.epoch(), from = %choice.starts_at, "signing the new cluster configuration: its \
                 members will handle the mails created after it takes effect");
         }
         let share = match self.files.signature()? {
@@ -148,16 +148,23 @@ impl NextConfigSigner {
             }
         };
         let start = self.identity.sign_permitted(permit.start());
-        let signed_request =
-            EndEpochRequest { from_millis: choice.from.millis(), ..self.files.asked()?.unwrap_or_default() };
+        let signed_request = EndEpochRequest {
+            from_millis: choice.starts_at.millis(),
+            ..self.files.asked()?.unwrap_or_default()
+        };
         Ok(ConfigSignatureShare { view: choice.view, share, start, asked: signed_request, is_new })
     }
 
-    /// A future date that keeps the next epoch from starting soon: see [`NextViewRules::not_before`].
-    pub fn not_before(&self) -> Result<Option<Timestamp>, Error> {
+    /// A future date that keeps the next epoch from starting soon: see [`NextViewRules::blocking_future_date`].
+    pub fn blocking_future_date(&self) -> Result<Option<Timestamp>, Error> {
         let files = &RequestFiles(self, &EndEpochRequest::default());
-        NextViewRules { trust: &self.trust, files, past: self.witness.stored_state(), clock: &clock::now }
-            .not_before()
+        NextViewRules {
+            trust: &self.trust,
+            store: files,
+            stored_state: self.witness.stored_state(),
+            clock: &clock::now,
+        }
+        .blocking_future_date()
     }
 
     /// Verifies and stores the operators' reinstatement of a reconfiguration, which overrides its expiry and any

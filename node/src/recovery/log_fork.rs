@@ -244,7 +244,7 @@ pub async fn truncate_fork(
     truncate_fork_in_steps(TRUNCATION_STEP_BYTES, truncate_to, view, ledger, log, witness).await
 }
 
-/// Like `truncate_fork`, in steps of about `max_bytes`. Each step saves its entries in the witness database (`leave`)
+/// Like `truncate_fork`, in steps of about `max_bytes`. Each step saves its entries in the witness database
 /// before it undoes them. At the end it counts the truncation (`count_left`), and truncates the Raft log.
 pub(crate) async fn truncate_fork_in_steps(
     max_bytes: usize,
@@ -270,7 +270,7 @@ pub(crate) async fn truncate_fork_in_steps(
     loop {
         let DivergentLogTruncation { last_retained_sequence, removed_entries, position } =
             next_truncation_step(truncate_to, max_bytes, view, ledger, log)?;
-        witness.leave(&removed_entries).await?;
+        witness.save_forked_entries(&removed_entries).await?;
         ledger.undo(last_retained_sequence, position).await?;
         if last_retained_sequence == truncate_to {
             break;
@@ -339,14 +339,14 @@ struct Resubmission {
     expire_at: Option<Timestamp>,
 }
 
-/// Resubmits the exchanges from truncated forks (`all_left`) and from the previous epoch, until each has a verdict.
+/// Resubmits the exchanges from truncated forks and from the previous epoch, until each has a verdict.
 async fn resubmit_exchanges(
     ledger: &Ledger,
     witness: &Store,
     resubmitter: &impl CommandResubmitter,
 ) -> Result<(), Error> {
     let mut queue = BTreeSet::new();
-    for exchange in witness.all_left()? {
+    for exchange in witness.exchanges_with_saved_evidence()? {
         if ledger.standing(&exchange)?.is_none() {
             queue.insert(Resubmission { not_before: Timestamp::EPOCH, exchange, expire_at: None });
         }
@@ -390,7 +390,7 @@ async fn resubmit_exchanges(
     }
 }
 
-/// Submits an exchange's saved evidence (`left`) once. With `expire_at`, waits until the exchange can expire (`due`),
+/// Submits an exchange's saved evidence once. With `expire_at`, waits until the exchange can expire (`due`),
 /// and submits the expiry instead. Returns `resubmission`, and the follow-up attempt if one is needed.
 async fn attempt_resubmission(
     resubmission: Resubmission,
@@ -407,7 +407,9 @@ async fn attempt_resubmission(
     }
     // The evidence is read only now, because that of all exchanges may not fit in memory. Retention may have dropped it
     // meanwhile.
-    let Some(command) = witness.left(&exchange)?.into_iter().next() else { return Ok((resubmission, None)) };
+    let Some(command) = witness.saved_evidence(&exchange)?.into_iter().next() else {
+        return Ok((resubmission, None));
+    };
     let follow_up = match expire_at {
         None => resubmit_evidence(exchange, command, &ledger, &resubmitter).await?,
         Some(deadline) => submit_expiry(deadline, exchange, command.nro, &ledger, &resubmitter).await?,

@@ -84,7 +84,7 @@ fn is_handed_over(previous: &SupervisedEpoch, next: &SupervisedEpoch) -> Result<
     let Some((previous, next)) = previous.engine().zip(next.engine()) else { return Ok(true) };
     let (old_contact, new_contact) = (&previous.services.contact, &next.services.contact);
     // A member that has rejoined has nothing to hand over: the others began the epoch without it.
-    if new_contact.ledger.tenure().is_forgotten() {
+    if new_contact.ledger.tenure().may_have_lost_state() {
         return Ok(true);
     }
     Ok(revocations::are_inherited(&old_contact.ledger, &new_contact.ledger)?)

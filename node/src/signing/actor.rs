@@ -17,8 +17,9 @@ use fairpost_witness::keys::IdentityKey;
 use fairpost_witness::messages::ReceivedVote;
 use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 use fairpost_witness::signing::engine::{
-    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, PARTED_TIME, ROUND_TIME,
-    RateLimitedWarning, SignedMessageRebuilder, SigningEngine, SigningRequestKind, VOTED_TOGETHER,
+    AddVoteResult, ClockReading, DurableWrite, MAX_BATCH_ENTRIES, MIN_ROUND_TIMEOUT, MemberIdentity,
+    OutgoingMessage, RateLimitedWarning, SignedMessageRebuilder, SigningEngine, SigningRequestKind,
+    TRUNCATION_DELAY,
 };
 use fairpost_witness::signing::metrics::set_share_usable;
 use fairpost_witness::signing::persistent_state::SigningState;
@@ -126,7 +127,7 @@ impl SharedEngine {
     pub(super) fn engine<T>(&self, event: impl FnOnce(&mut SigningEngine<DiskStorage>) -> T) -> T {
         let (outcome, messages, has_writes) = {
             let mut engine = self.engine.lock();
-            engine.at(ClockReading { instant: Instant::now(), clock: (self.clock)() });
+            engine.set_time(ClockReading { instant: Instant::now(), clock: (self.clock)() });
             let outcome = Stage::Witness.run_serial(|| event(&mut engine));
             (outcome, engine.take_messages(), engine.has_writes())
         };
@@ -138,7 +139,7 @@ impl SharedEngine {
     }
 
     pub(super) const fn storage(&self) -> &DiskStorage {
-        &self.stored_state.facts
+        &self.stored_state.storage
     }
 
     pub(super) const fn store(&self) -> &Store {
@@ -148,16 +149,20 @@ impl SharedEngine {
     /// Carries out one of the engine's outputs: a message to other members, or a local notification.
     fn deliver(&self, message: OutgoingMessage) {
         match message {
-            OutgoingMessage::Cast(votes) => self.members.cast(votes),
-            OutgoingMessage::Acknowledge(acknowledgements) => self.members.acknowledge(acknowledgements),
-            OutgoingMessage::Ask(sequence) => self.members.ask(self.other_members().collect(), sequence),
+            OutgoingMessage::Votes(votes) => self.members.cast(votes),
+            OutgoingMessage::Acknowledgements(acknowledgements) => self.members.acknowledge(acknowledgements),
+            OutgoingMessage::RequestVotes(sequence) => {
+                self.members.ask(self.other_members().collect(), sequence)
+            }
             // The signer's rollback check may ask for its latest signed message.
-            OutgoingMessage::Note { signer, number, bytes } => self.store().note(signer, number, &bytes),
-            OutgoingMessage::SetBack => self.storage().log.mark_rolled_back(),
+            OutgoingMessage::RecordSignature { signer, signature_number: number, bytes } => {
+                self.store().note(signer, number, &bytes)
+            }
+            OutgoingMessage::StateLost => self.storage().log.mark_rolled_back(),
             OutgoingMessage::Wake(exchange) => self.storage().certificate_waiters.wake(&exchange),
             OutgoingMessage::WakeAll => self.storage().certificate_waiters.wake_all(),
             // The engine has loaded an entry that may lack votes.
-            OutgoingMessage::TakenUp => self.wake_task.notify_one(),
+            OutgoingMessage::TallyLoaded => self.wake_task.notify_one(),
             OutgoingMessage::Certified(sequence) => {
                 self.certified_sequence.send_if_modified(|last| {
                     let has_advanced = *last < sequence;
@@ -166,10 +171,10 @@ impl SharedEngine {
                 });
             }
             OutgoingMessage::Contradiction(conflicting_votes) => self.blame.votes(*conflicting_votes),
-            OutgoingMessage::Forged { from, what: description, bytes } => {
+            OutgoingMessage::Forged { from, description, bytes } => {
                 self.blame.signature(from, description, &bytes)
             }
-            OutgoingMessage::Refused { asked: request_kind, exchange, round, refusal } => {
+            OutgoingMessage::Refused { request_kind, exchange, round, refusal } => {
                 self.refusals.add(request_kind, &exchange, round, &refusal, (self.clock)());
             }
             OutgoingMessage::Report(report) => self.report(report),
@@ -246,13 +251,13 @@ impl SigningTask {
         let (bundle_sender, bundle_requests) = mpsc::channel(MAX_BUNDLES_PER_SYNC);
         let (step_sender, step_inbox) = inbox(n, QUEUED_STEPS_PER_MEMBER);
         match &state {
-            SigningState::Lost { expected, found } => error!(
+            SigningState::StoreLost { expected, found } => error!(
                 expected,
                 ?found,
                 "the record of what this key share has signed (witness database) is missing: this server still \
                  answers, but does not sign"
             ),
-            SigningState::RolledBack { own: stored_counter, found: signed_counter } => {
+            SigningState::RolledBack { own_counter: stored_counter, reported_counter: signed_counter } => {
                 error!(
                     own = stored_counter,
                     found = signed_counter,
@@ -272,8 +277,7 @@ impl SigningTask {
         };
         let own_shares = OwnShares::new(Arc::clone(&view), index);
         let member = MemberIdentity { view, index, identity };
-        let stored_state =
-            SignedMessageRebuilder { member, facts: storage, recent_trees: Default::default() };
+        let stored_state = SignedMessageRebuilder { member, storage, recent_trees: Default::default() };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(SharedEngine {
             engine: Mutex::new(SigningEngine::new(stored_state.clone(), state, max_incomplete_tallies, now)),
@@ -313,7 +317,7 @@ impl SigningTask {
         loop {
             let last_applied = *applied_sequence.borrow_and_update();
             self.sync().await?;
-            let is_checking_rollback = self.shared.engine(|engine| engine.is_waiting());
+            let is_checking_rollback = self.shared.engine(|engine| engine.is_checking_rollback());
             let ledger_changed = std::mem::replace(&mut previously_applied, last_applied) != last_applied;
             if ledger_changed && (last_applied < next_to_vote || is_checking_rollback) {
                 // An entry that is applied again may already have its quorum certificate here.
@@ -379,7 +383,7 @@ impl SigningTask {
     async fn vote_on_applied_entries(&mut self, mut next: u64, last: u64) -> Result<u64, Error> {
         while next <= last {
             // Skip the entries that came in a snapshot, except its last.
-            next = self.shared.engine(|engine| engine.skip(next, last));
+            next = self.shared.engine(|engine| engine.skip_entries(next, last));
             next = self.vote(next, last).await?;
             // A flood of entries must not starve the direct rounds.
             if let Some(steps) = self.step_inbox.recv_batch().now_or_never() {
@@ -401,12 +405,12 @@ impl SigningTask {
     /// Gives outstanding acknowledgements, and requests missing votes. Returns whether any votes are missing.
     async fn repair(&self) -> Result<bool, Error> {
         self.shared.engine(|engine| {
-            engine.drop_those_of_earlier_epochs()?;
-            let unacknowledged = engine.unacknowledged();
+            engine.drop_leaves_decided_elsewhere()?;
+            let unacknowledged = engine.unacknowledged_entries();
             engine.acknowledge(unacknowledged)
         })?;
         self.sync().await?;
-        Ok(self.shared.engine(|engine| engine.repair()))
+        Ok(self.shared.engine(|engine| engine.request_missing_votes()))
     }
 
     /// Syncs the engine's pending writes in order, and reports each back to it. The signatures that depend on a write
@@ -414,7 +418,7 @@ impl SigningTask {
     pub(super) async fn sync(&self) -> Result<(), Error> {
         while let Some(write) = self.shared.engine(|engine| engine.take_write()) {
             self.write(write.content()).await?;
-            self.shared.engine(|engine| engine.synced(write))?;
+            self.shared.engine(|engine| engine.on_synced(write))?;
         }
         Ok(())
     }
@@ -424,24 +428,28 @@ impl SigningTask {
     async fn write(&self, write: &DurableWrite) -> Result<(), Error> {
         let store = self.shared.store();
         match write {
-            DurableWrite::Ballots { choices, receipts, .. } => store.choose(choices, receipts).await?,
-            DurableWrite::Certificates { tallies, vouched: checkpoint } => {
+            DurableWrite::Ballots { ballots: choices, receipts, .. } => {
+                store.choose(choices, receipts).await?
+            }
+            DurableWrite::Certificates { tallies, checkpoint } => {
                 if let Some(sequence) = checkpoint {
                     store.set_checkpoint(*sequence);
                 }
                 store.put_certificates(tallies).await?;
             }
-            DurableWrite::Acknowledged { fresh: new_leaves, .. } => store.acknowledge(new_leaves).await?,
-            DurableWrite::Quorums(quorums) => {
+            DurableWrite::Acknowledged { newly_acknowledged: new_leaves, .. } => {
+                store.acknowledge(new_leaves).await?
+            }
+            DurableWrite::AcknowledgementQuorums(quorums) => {
                 let quorums = quorums.iter().map(|(outcome, acknowledgements)| {
                     (outcome.exchange, outcome.round, acknowledgements.clone())
                 });
                 store.put_acknowledgements(&quorums.collect::<Vec<_>>()).await?;
             }
-            DurableWrite::Statement { exchange, round, stated: statement, openings } => {
+            DurableWrite::Statement { exchange, round, promise: statement, openings } => {
                 store.state(exchange, *round, statement.clone(), openings).await?;
             }
-            DurableWrite::RolledBack { own: stored_counter, found: signed_counter } => {
+            DurableWrite::RolledBack { own_counter: stored_counter, reported_counter: signed_counter } => {
                 store.roll_back(*stored_counter, *signed_counter).await?
             }
         }
@@ -467,16 +475,16 @@ impl SigningTask {
         let storage = self.shared.storage();
         let revocations = storage.ledger.tenure().revocations();
         if !revocations.is_complete() {
-            let _ = time::timeout(ROUND_TIME, revocations.completed()).await;
+            let _ = time::timeout(MIN_ROUND_TIMEOUT, revocations.completed()).await;
         }
         if storage.ledger.tenure().lacks_closings() {
             let mut leaves = Vec::new();
             // Cover the entries of the next batch of votes.
-            for sequence in (next..=last).take(VOTED_TOGETHER) {
+            for sequence in (next..=last).take(MAX_BATCH_ENTRIES) {
                 leaves.extend(storage.ledger.block(sequence)?.into_iter().flat_map(|block| block.leaves));
             }
             let queries = join_all(leaves.iter().map(|leaf| storage.query_previous_epoch(&leaf.exchange)));
-            let _ = time::timeout(ROUND_TIME, queries).await;
+            let _ = time::timeout(MIN_ROUND_TIMEOUT, queries).await;
         }
         Ok(())
     }
@@ -488,7 +496,7 @@ impl SigningTask {
         last: u64,
         voted_entries: impl IntoIterator<Item = u64>,
     ) -> Result<(), Error> {
-        let early_votes = self.shared.engine(|engine| engine.take_early(last));
+        let early_votes = self.shared.engine(|engine| engine.take_early_votes(last));
         let mut changed_entries = self.count_votes(early_votes)?;
         changed_entries.extend(voted_entries);
         self.certify(changed_entries).await
@@ -500,10 +508,10 @@ impl SigningTask {
         for (from, vote) in votes {
             let sequence = vote.vote.payload().sequence;
             // The engine is locked per vote, so other callers wait for one signature check, not the whole batch.
-            match self.shared.engine(|engine| engine.count(from, vote))? {
+            match self.shared.engine(|engine| engine.count_vote(from, vote))? {
                 AddVoteResult::New => drop(changed_entries.insert(sequence)),
                 AddVoteResult::Forged => self.vote_inbox.pause(from),
-                AddVoteResult::Nothing => {}
+                AddVoteResult::Ignored => {}
             }
         }
         Ok(changed_entries)
@@ -527,7 +535,7 @@ impl SigningTask {
                 Err(_) => drop(forgers.insert(from)),
             }
         }
-        self.shared.engine(|engine| engine.keep_quorums(quorums));
+        self.shared.engine(|engine| engine.store_acknowledgement_quorums(quorums));
         self.sync().await?;
         Ok(forgers)
     }
@@ -536,7 +544,7 @@ impl SigningTask {
     async fn answer_statement_request(&self, request: NewVotingRoundRequest) -> Result<(), Error> {
         let NewVotingRoundRequest { exchange, round, reply_to } = request;
         self.sync().await?;
-        let promise_result = self.shared.engine(|engine| engine.state_round(&exchange, round));
+        let promise_result = self.shared.engine(|engine| engine.promise_round(&exchange, round));
         self.sync().await?;
         let statement = promise_result.and_then(|()| {
             let statement = self.shared.engine(|engine| engine.statement(&exchange, round))?;
@@ -576,7 +584,7 @@ impl SigningTask {
     /// required number may know of a later one.
     fn start_rollback_check(&self) -> FuturesUnordered<BoxFuture<'static, RollbackReply>> {
         let replies = FuturesUnordered::new();
-        if !self.shared.engine(|engine| engine.is_waiting()) {
+        if !self.shared.engine(|engine| engine.is_checking_rollback()) {
             return replies;
         }
         for member in self.shared.other_members() {
@@ -611,23 +619,22 @@ impl SigningTask {
         // entry that has just been applied here for one that this server can no longer get.
         let position = self.shared.storage().ledger.position()?;
         let fork_check = self.shared.engine(|engine| engine.check_for_fork())?;
-        let last = fork_check.last;
+        let last = fork_check.last_applied;
         let query_member = |member| {
             let query =
                 position.clone().map(|position| self.shared.members.parted(member, last + 1, position));
             Box::pin(async move {
                 let has_diverged = match query {
-                    Some(response) => timeout(PARTED_TIME, response).await.unwrap_or(false),
+                    Some(response) => timeout(TRUNCATION_DELAY, response).await.unwrap_or(false),
                     None => false,
                 };
                 (member, last, has_diverged)
             }) as BoxFuture<'static, DivergenceReply>
         };
-        // `back` is the entry to truncate to, and `ask` lists the members to query.
-        if fork_check.back.is_some() {
-            self.shared.truncate_to.send_replace(fork_check.back);
+        if fork_check.truncate_to.is_some() {
+            self.shared.truncate_to.send_replace(fork_check.truncate_to);
         }
-        Ok(fork_check.ask.into_iter().map(query_member).collect())
+        Ok(fork_check.members_to_query.into_iter().map(query_member).collect())
     }
 }
 

@@ -19,9 +19,9 @@ use fairpost_witness::ledger::{
     AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome,
 };
 use fairpost_witness::messages::ReceivedVote;
-use fairpost_witness::messages::quorum_certificate::{OWN, QuorumCertificateBundle};
+use fairpost_witness::messages::quorum_certificate::{OWN_CERTIFICATE_TIMEOUT, QuorumCertificateBundle};
 use fairpost_witness::signing::engine::{
-    DisputedMailSortKey, MemberIdentity, SignedMessageRebuilder, SigningEngine, Storage as _,
+    ContestedSortKey, MemberIdentity, SignedMessageRebuilder, SigningEngine, Storage as _,
 };
 use fairpost_witness::signing::persistent_state::{ReceiptArrivalRecord, SigningState, UndecidedMailState};
 use fairpost_witness::signing::safety_rules::{self, MerkleTreeHead};
@@ -73,7 +73,7 @@ impl SigningHandle {
     pub fn open_share(&self, passphrase: Option<&Passphrase>) -> Result<(), UnlockError> {
         match self.signing_state() {
             SigningState::Locked => {}
-            SigningState::Open | SigningState::Waits { .. } => return Ok(()),
+            SigningState::Enabled | SigningState::CheckingRollback { .. } => return Ok(()),
             // A passphrase does not help against any other reason for not signing.
             state => return Err(UnlockError::Closed(state.problem().unwrap_or_default())),
         }
@@ -93,7 +93,7 @@ impl SigningHandle {
         self.0.engine(|engine| match (*engine.state() == SigningState::Locked, self.damage_explanation()) {
             (false, Some(_)) => drop(engine.lock()),
             (true, None) if !self.is_share_locked() => {
-                engine.unlocked();
+                engine.on_share_unlocked();
                 self.0.share_unlocked.notify_one();
             }
             _ => {}
@@ -136,7 +136,7 @@ impl SigningHandle {
 
     /// Whether signing is known to be disabled until a restart or until the key share is unlocked.
     pub fn is_closed(&self) -> bool {
-        !matches!(self.signing_state(), SigningState::Open | SigningState::Waits { .. })
+        !matches!(self.signing_state(), SigningState::Enabled | SigningState::CheckingRollback { .. })
     }
 
     /// Whether this server is known to have forgotten what it signed.
@@ -146,12 +146,12 @@ impl SigningHandle {
 
     /// Whether the witness database to which the key share is bound is missing.
     pub fn has_lost_store(&self) -> bool {
-        matches!(self.signing_state(), SigningState::Lost { .. })
+        matches!(self.signing_state(), SigningState::StoreLost { .. })
     }
 
     /// Whether this server may have signed more in this epoch than it remembers.
-    pub fn has_forgotten(&self) -> bool {
-        self.engine(SigningEngine::has_forgotten)
+    pub fn may_have_lost_state(&self) -> bool {
+        self.engine(SigningEngine::may_have_lost_state)
     }
 
     pub fn is_share_locked(&self) -> bool {
@@ -188,13 +188,13 @@ impl SigningHandle {
 impl SigningHandle {
     /// This server's signature share for a decided exchange, subject to the safety rules.
     pub fn share(&self, outcome: &RecordedMailOutcome) -> Result<(Verdict, SignatureShare), Error> {
-        self.sign(self.0.engine(|engine| engine.release(outcome))?)
+        self.sign(self.0.engine(|engine| engine.release_logged_share(outcome))?)
     }
 
     /// This server's signature share for an exchange, subject to the safety rules. Uses the local log's certificate, or
     /// a bundle's if that is for a later round or the local log has none.
     pub fn share_for(&self, exchange: &ExchangeId) -> Result<(Verdict, SignatureShare), Error> {
-        self.sign(self.0.engine(|engine| engine.release_any(exchange))?)
+        self.sign(self.0.engine(|engine| engine.release_share(exchange))?)
     }
 
     /// Signs with the key share. That is slow, so it runs outside the engine's lock.
@@ -215,7 +215,7 @@ impl SigningHandle {
 
     /// This server's signature share for the next view.
     pub fn sign_view(&self, next_view: &Permit<SignedNextConfig>) -> Result<SignatureShare, Error> {
-        let permit = self.0.engine(|engine| engine.release_view(next_view))?;
+        let permit = self.0.engine(|engine| engine.release_view_share(next_view))?;
         Ok(self.key_share()?.sign(permit))
     }
 
@@ -260,9 +260,9 @@ impl SigningHandle {
     }
 
     /// This server's highest quorum certificate, first receipt time and evidence for an exchange.
-    pub fn undecided(&self, exchange: &ExchangeId) -> Result<UndecidedMailState, Error> {
+    pub fn undecided_state(&self, exchange: &ExchangeId) -> Result<UndecidedMailState, Error> {
         let rounds = self.0.storage().rounds(exchange)?;
-        self.0.engine(|engine| engine.undecided(exchange, &rounds))
+        self.0.engine(|engine| engine.undecided_state(exchange, &rounds))
     }
 
     /// Whether an earlier epoch has certified a verdict for this exchange, and passed it on without a token.
@@ -353,8 +353,8 @@ impl SigningHandle {
         {
             return Ok(());
         }
-        // Wait briefly (`OWN`) for the local log to produce the certificate, to avoid storing it twice.
-        if let Ok(Ok(local_outcome)) = timeout(OWN, self.certified(&exchange)).await
+        // Wait briefly for the local log to produce the certificate, to avoid storing it twice.
+        if let Ok(Ok(local_outcome)) = timeout(OWN_CERTIFICATE_TIMEOUT, self.certified(&exchange)).await
             && local_outcome.round >= round
         {
             return Ok(());
@@ -375,8 +375,10 @@ impl SigningHandle {
         nrr: Vec<u8>,
     ) -> Result<(), Error> {
         let (store, receipt) =
-            (self.0.store(), ReceiptArrivalRecord { seen: seen_at, signed: Some((nro, nrr)) });
-        if let Some((nro, nrr)) = store.receipt(exchange)?.and_then(|stored_receipt| stored_receipt.signed) {
+            (self.0.store(), ReceiptArrivalRecord { seen_at, nro_and_nrr: Some((nro, nrr)) });
+        if let Some((nro, nrr)) =
+            store.receipt(exchange)?.and_then(|stored_receipt| stored_receipt.nro_and_nrr)
+        {
             let stored_command = ClientCommand { verdict: Verdict::Released, nro, evidence: Some(nrr) };
             if self.0.stored_state.relies_on_revoked(&stored_command)? {
                 return Ok(store.replace_receipt(exchange, &receipt).await?);
@@ -387,7 +389,7 @@ impl SigningHandle {
 
     /// Records a statement for rollback detection, if it is its author's latest signed message.
     pub fn note(&self, statement: &Signed<RoundChangeStatement>) -> Result<(), Error> {
-        self.0.engine(|engine| engine.note_statement(statement))
+        self.0.engine(|engine| engine.record_statement(statement))
     }
 
     /// Checks whether a voter in this certificate also voted here for a different leaf of the same round.
@@ -402,7 +404,7 @@ impl SigningHandle {
         if local_record.leaf == *certified_leaf || certificate.check(&self.member().view).is_err() {
             return Ok(());
         }
-        let local_votes = self.0.engine(|engine| engine.voted(&local_record.into()))?;
+        let local_votes = self.0.engine(|engine| engine.verdict_votes(&local_record.into()))?;
         for (vote, proof) in certificate.proved_votes() {
             let conflicting_vote =
                 VerdictVote { leaf: *certified_leaf, vote: vote.clone(), proof: proof.clone() };
@@ -449,13 +451,13 @@ impl SigningHandle {
     }
 
     /// How many leaves in memory lack the quorum certificate or acknowledgements that a signature share requires.
-    pub fn uncertified(&self) -> usize {
-        self.0.engine(|engine| engine.uncertified())
+    pub fn uncertified_leaf_count(&self) -> usize {
+        self.0.engine(|engine| engine.uncertified_leaf_count())
     }
 
-    /// The age of the oldest leaf that [`Self::uncertified`] counts.
-    pub fn longest_uncertified(&self) -> Option<Duration> {
-        self.0.engine(|engine| engine.longest_uncertified())
+    /// The age of the oldest leaf that [`Self::uncertified_leaf_count`] counts.
+    pub fn oldest_uncertified_age(&self) -> Option<Duration> {
+        self.0.engine(|engine| engine.oldest_uncertified_age())
     }
 
     /// Whether any exchange lacks votes or acknowledgements, or may be awaiting a promised round.
@@ -469,10 +471,10 @@ impl SigningHandle {
         &self,
         min_age: Duration,
         round_timeout: impl Fn(VotingRound) -> Duration,
-        cursor: Option<DisputedMailSortKey>,
+        cursor: Option<ContestedSortKey>,
         max_count: usize,
         filter: impl Fn(&ExchangeId) -> bool,
-    ) -> Vec<DisputedMailSortKey> {
+    ) -> Vec<ContestedSortKey> {
         self.0.engine(|engine| engine.contested(min_age, round_timeout, cursor, max_count, filter))
     }
 
@@ -509,7 +511,7 @@ impl SigningHandle {
         let (log, checkpoint_block) = (ledger.state().log, ledger.block(self.checkpoint())?);
         let has_grown = log.size() > checkpoint_block.map_or(0, |block| block.log_size);
         let tree_head = MerkleTreeHead { size: log.size(), root: log.root() };
-        Ok(has_grown && safety_rules::may_sign_log(storage.log()?, tree_head).is_ok())
+        Ok(has_grown && safety_rules::may_sign_log(storage.longest_signed_log()?, tree_head).is_ok())
     }
 
     /// Whether this server has seen evidence of a fork since its last checkpoint. Honest leaders never cause any.
@@ -530,7 +532,7 @@ impl SigningHandle {
 
     /// The sequence of the last entry for which this server has stored a ballot; 0 before the first.
     pub fn voted(&self) -> Result<u64, Error> {
-        self.0.storage().last_chosen()
+        self.0.storage().last_voted_sequence()
     }
 
     /// See [`Store::find_truncated_entries`].
@@ -540,7 +542,7 @@ impl SigningHandle {
 
     /// The size of the longest evidence log that this server has signed.
     pub(crate) fn signed_log_size(&self) -> Result<u64, Error> {
-        Ok(self.0.store().log()?.map_or(0, |log| log.size))
+        Ok(self.0.store().longest_signed_log()?.map_or(0, |log| log.size))
     }
 
     /// The verdict of an exchange's last round in the log, and its token, if that is here. A token for a different
@@ -560,13 +562,14 @@ impl SigningHandle {
 
     /// Whether an entry's votes and acknowledgements are in memory. Otherwise they must be read from disk, and this
     /// server's vote signed again.
-    pub fn is_held(&self, sequence: u64) -> bool {
-        self.0.engine(|engine| engine.is_held(sequence))
+    pub fn is_tally_loaded(&self, sequence: u64) -> bool {
+        self.0.engine(|engine| engine.is_tally_loaded(sequence))
     }
 
     /// The acknowledgements of an entry's leaves, from memory or else from disk.
     pub fn acknowledgements(&self, sequence: u64) -> Result<Vec<Signed<QuorumCertificateAck>>, Error> {
-        if let Some(cached_acknowledgements) = self.0.engine(|engine| engine.held_acknowledgements(sequence))
+        if let Some(cached_acknowledgements) =
+            self.0.engine(|engine| engine.loaded_acknowledgements(sequence))
         {
             return Ok(cached_acknowledgements);
         }
@@ -577,7 +580,7 @@ impl SigningHandle {
 
     /// The votes on an entry, from memory or else from disk. This server's own is signed again if necessary.
     pub fn votes(&self, sequence: u64) -> Result<Vec<ReceivedVote>, Error> {
-        if let Some(cached_votes) = self.0.engine(|engine| engine.held_votes(sequence)) {
+        if let Some(cached_votes) = self.0.engine(|engine| engine.loaded_votes(sequence)) {
             return Ok(cached_votes);
         }
         let stored_state = &self.0.stored_state;
@@ -595,7 +598,7 @@ impl SigningHandle {
 
     /// The tally of the votes on an entry, from memory or else from disk.
     pub fn tally(&self, block: &AppliedEntryRecord) -> Result<Tally, Error> {
-        match self.0.engine(|engine| engine.held_tally(block)) {
+        match self.0.engine(|engine| engine.loaded_tally(block)) {
             Some(tally) => Ok(tally),
             None => self.0.stored_state.tally(block.clone(), self.may_sign()),
         }
@@ -604,7 +607,7 @@ impl SigningHandle {
     /// The stored quorum certificate of a decided exchange, if any: that of its last round, or of an earlier round with
     /// the same verdict and evidence.
     pub fn certificate(&self, exchange: &DecidedMailRecord) -> Result<Option<QuorumCertificate>, Error> {
-        let cached_certificate = self.engine(|engine| engine.held_certificate(&exchange.into())).flatten();
+        let cached_certificate = self.engine(|engine| engine.loaded_certificate(&exchange.into())).flatten();
         cached_certificate.map_or_else(
             || self.0.stored_state.proving_certificate(exchange),
             |certificate| Ok(Some(certificate)),
@@ -631,11 +634,11 @@ impl SigningHandle {
     }
 
     /// The exchange's record and certificate from the latest bundle received, if its evidence is still stored.
-    pub fn handed_over(
+    pub fn bundle_record(
         &self,
         exchange: &ExchangeId,
     ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, Error> {
-        self.0.stored_state.handed_over(exchange)
+        self.0.stored_state.bundle_record(exchange)
     }
 
     /// The verdict on an exchange whose token is here, with its certificate if that is here too.
@@ -665,15 +668,15 @@ impl SigningHandle {
 
     /// This server's state for an exchange, outside the ledger.
     pub fn inspect(&self, exchange: &ExchangeId) -> Result<LocalMailState, Error> {
-        let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen);
-        let promised = self.0.store().signed(exchange, VotingRound::FIRST)?.promised;
+        let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen_at);
+        let promised = self.0.store().prior_signatures(exchange, VotingRound::FIRST)?.promised;
         Ok(LocalMailState { receipt, promised })
     }
 
     /// The indexes of the leaves in `block` that have no stored certificate.
     pub fn uncertified_in(&self, block: &AppliedEntryRecord) -> Result<Vec<usize>, Error> {
         let tally = self.tally(block)?;
-        Ok((0..block.leaves.len()).filter(|leaf_index| tally.stored(*leaf_index).is_none()).collect())
+        Ok((0..block.leaves.len()).filter(|leaf_index| tally.certified_leaf(*leaf_index).is_none()).collect())
     }
 
     /// Whether this server can justify an exchange's verdict: it has a certificate, or needs none because the evidence

@@ -76,7 +76,7 @@ impl SigningTask {
             }
         };
         let writes: Vec<&DirectWrite> = batch.writes().collect();
-        self.shared.store().put_direct_steps(&writes, batch.number()).await?;
+        self.shared.store().put_direct_steps(&writes, batch.signature_counter()).await?;
         let tokens = writes
             .iter()
             .filter_map(|write| write.token.map(|(verdict, token)| (write.exchange, verdict, token)));
@@ -88,7 +88,7 @@ impl SigningTask {
                 Err(error) => return Err(error.into()),
             }
         }
-        let replies = self.shared.engine(|engine| engine.direct_synced(batch));
+        let replies = self.shared.engine(|engine| engine.on_direct_batch_synced(batch));
         drop(voting);
         for ((exchange, reply_to), reply) in callers.into_iter().zip(replies) {
             if let Ok(PermittedReply { reply, .. }) = &reply

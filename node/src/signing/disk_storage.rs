@@ -21,8 +21,7 @@ use fairpost_witness::ledger::{
 };
 use fairpost_witness::signing::engine::{SigningDisabledError, Storage};
 use fairpost_witness::signing::persistent_state::{
-    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord,
-    StoredPaxosPromise,
+    PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord, StoredBallot, StoredPaxosPromise,
 };
 use fairpost_witness::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use fairpost_witness::signing::vote_tally::CountedVote;
@@ -112,8 +111,8 @@ impl Storage for DiskStorage {
         self.ledger.tenure().revocations()
     }
 
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
-        self.ledger.tenure().ownership(exchange, created)
+    fn inherited_status(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+        self.ledger.tenure().inherited_status(exchange, created)
     }
 
     fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
@@ -124,27 +123,27 @@ impl Storage for DiskStorage {
         Ok(self.ledger.exchange(exchange)?)
     }
 
-    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
-        if self.ledger.tenure().has_closings() { Ok(self.store.inherited(exchange)?) } else { Ok(None) }
+    fn inherited_state(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
+        if self.ledger.tenure().has_closings() { Ok(self.store.inherited_state(exchange)?) } else { Ok(None) }
     }
 
     /// This server's signature counter.
-    fn number(&self) -> Result<u64, Error> {
-        Ok(self.store.number()?)
+    fn signature_counter(&self) -> Result<u64, Error> {
+        Ok(self.store.signature_counter()?)
     }
 
     /// The longest evidence log that this server has signed.
-    fn log(&self) -> Result<Option<MerkleTreeHead>, Error> {
-        Ok(self.store.log()?)
+    fn longest_signed_log(&self) -> Result<Option<MerkleTreeHead>, Error> {
+        Ok(self.store.longest_signed_log()?)
     }
 
     /// The last entry for which this server has stored a ballot.
-    fn last_chosen(&self) -> Result<u64, Error> {
-        Ok(self.store.last_chosen()?)
+    fn last_voted_sequence(&self) -> Result<u64, Error> {
+        Ok(self.store.last_voted_sequence()?)
     }
 
-    fn latest_ballot(&self) -> Result<Timestamp, Error> {
-        Ok(self.store.latest_ballot()?)
+    fn latest_ballot_time(&self) -> Result<Timestamp, Error> {
+        Ok(self.store.latest_ballot_time()?)
     }
 
     fn latest_direct_creation(&self) -> Result<Timestamp, Error> {
@@ -152,34 +151,38 @@ impl Storage for DiskStorage {
     }
 
     /// Whether this server's ballot for the entry has a leaf; `None` if there is no ballot.
-    fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
-        Ok(self.store.chose(sequence)?)
+    fn has_nonempty_ballot(&self, sequence: u64) -> Result<Option<bool>, Error> {
+        Ok(self.store.has_nonempty_ballot(sequence)?)
     }
 
     /// This server's ballot for exactly this block.
-    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Error> {
-        Ok(self.store.chosen(block)?)
+    fn own_ballot(&self, block: &AppliedEntryRecord) -> Result<Option<StoredBallot>, Error> {
+        Ok(self.store.own_ballot(block)?)
     }
 
-    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Error> {
-        Ok(self.store.signed(exchange, round)?)
+    fn prior_signatures(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Error> {
+        Ok(self.store.prior_signatures(exchange, round)?)
     }
 
-    fn all_promised(&self) -> Result<Vec<ExchangeId>, Error> {
-        Ok(self.store.all_promised()?)
+    fn promised_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.store.promised_exchanges()?)
     }
 
     /// This server's stored statement for an exchange and round.
-    fn stated(&self, exchange: &ExchangeId, round: VotingRound) -> Result<Option<StoredPaxosPromise>, Error> {
-        Ok(self.store.stated(exchange, round)?)
+    fn stored_promise(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<StoredPaxosPromise>, Error> {
+        Ok(self.store.stored_promise(exchange, round)?)
     }
 
-    fn acknowledged(
+    fn acknowledged_leaf(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
     ) -> Result<Option<(u64, Digest)>, Error> {
-        Ok(self.store.acknowledged(exchange, round)?)
+        Ok(self.store.acknowledged_leaf(exchange, round)?)
     }
 
     fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
@@ -208,8 +211,11 @@ impl Storage for DiskStorage {
     }
 
     /// Where the exchange's highest-round quorum certificate is stored.
-    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Error> {
-        Ok(self.store.held(exchange)?)
+    fn certificate_location(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<QuorumCertificateLocation>, Error> {
+        Ok(self.store.certificate_location(exchange)?)
     }
 
     fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Error> {
@@ -217,8 +223,8 @@ impl Storage for DiskStorage {
     }
 
     /// A block saved from a truncated fork, or with a quorum certificate.
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Error> {
-        Ok(self.store.left_block(sequence, entry)?)
+    fn saved_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Error> {
+        Ok(self.store.saved_block(sequence, entry)?)
     }
 
     fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Error> {
@@ -226,13 +232,13 @@ impl Storage for DiskStorage {
     }
 
     /// The exchange's evidence from truncated forks and from the previous epoch.
-    fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
-        Ok(self.store.left(exchange)?)
+    fn saved_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
+        Ok(self.store.saved_evidence(exchange)?)
     }
 
     /// The exchanges with evidence from truncated forks or from the previous epoch.
-    fn all_left(&self) -> Result<Vec<ExchangeId>, Error> {
-        Ok(self.store.all_left()?)
+    fn exchanges_with_saved_evidence(&self) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.store.exchanges_with_saved_evidence()?)
     }
 
     fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
@@ -250,8 +256,8 @@ impl Storage for DiskStorage {
     }
 
     /// The members' signature counters at this server's last truncation.
-    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
-        Ok(self.store.heard()?)
+    fn counters_at_truncation(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
+        Ok(self.store.counters_at_truncation()?)
     }
 
     fn is_revoked_in_ledger(
@@ -267,11 +273,11 @@ impl Storage for DiskStorage {
         self.ledger.edition()
     }
 
-    fn last(&self) -> u64 {
+    fn last_applied(&self) -> u64 {
         self.ledger.last()
     }
 
-    fn taken(&self) -> u64 {
+    fn last_snapshot_sequence(&self) -> u64 {
         self.ledger.last_snapshot_sequence()
     }
 
@@ -300,8 +306,8 @@ impl Storage for DiskStorage {
     }
 
     /// The sequence up to which other members may have entries that this server cannot get.
-    fn beyond(&self) -> u64 {
-        self.divergence_notifier.beyond()
+    fn last_conflicting_sequence(&self) -> u64 {
+        self.divergence_notifier.last_conflicting_sequence()
     }
 
     fn is_awaited(&self, exchange: &ExchangeId) -> bool {

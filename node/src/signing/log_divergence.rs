@@ -29,7 +29,7 @@ impl LogDivergenceNotifier {
     }
 
     /// The sequence up to which others may have entries that this node cannot get.
-    pub fn beyond(&self) -> u64 {
+    pub fn last_conflicting_sequence(&self) -> u64 {
         if *self.has_log_conflict.borrow() { u64::MAX } else { self.highest_conflict.load(Ordering::SeqCst) }
     }
 }

@@ -13,9 +13,9 @@ const STATES: [&str; 4] = ["working", "waiting", "closed", "used_up"];
 /// The value of the label `state`. `used_up` means that the key share may not sign even after a restart.
 const fn state_label(state: &SigningState) -> &'static str {
     match state {
-        SigningState::Open => "working",
-        SigningState::Waits { .. } => "waiting",
-        SigningState::Lost { .. } | SigningState::RolledBack { .. } => "used_up",
+        SigningState::Enabled => "working",
+        SigningState::CheckingRollback { .. } => "waiting",
+        SigningState::StoreLost { .. } | SigningState::RolledBack { .. } => "used_up",
         _ => "closed",
     }
 }
@@ -41,9 +41,9 @@ impl SigningHandle {
             gauge!("fairpost_share_state", "state" => label).set(if label == state { 1.0 } else { 0.0 });
         }
         set_share_usable(self.may_sign());
-        gauge!("fairpost_exchanges_undecided").set(self.uncertified() as f64);
+        gauge!("fairpost_exchanges_undecided").set(self.uncertified_leaf_count() as f64);
         gauge!("fairpost_oldest_undecided_seconds")
-            .set(self.longest_uncertified().unwrap_or_default().as_secs_f64());
+            .set(self.oldest_uncertified_age().unwrap_or_default().as_secs_f64());
         let convicted = self.blame().watch_convicted().borrow().clone();
         for (index, name) in members {
             let value = if convicted.contains(&index) { 1.0 } else { 0.0 };

@@ -20,7 +20,7 @@
 //! - Each write is synced before the next, so a power cut can tear only the last record, which was never acknowledged
 //!   ([`crate::store`]; `the_witness_store_syncs_erasures_and_latest_signatures`).
 //! - Data from a truncated fork is kept, so its certificates can be proved and its evidence resubmitted
-//!   ([`Store::leave`]; `the_data_of_a_truncated_fork_is_kept`).
+//!   ([`Store::save_forked_entries`]; `the_data_of_a_truncated_fork_is_kept`).
 //! - A certificate received from another member is synced with its evidence, and kept ([`Store::take_over`]).
 //! - The parties' signed evidence is deleted when the ledger's is, or would be if there were a verdict
 //!   ([`Store::drop_signed`]; `retention_drops_evidence_from_the_witness_store_too`,
@@ -50,10 +50,10 @@ use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
-use fairpost_witness::ledger::{AppliedEntryRecord, read_field_count, read_place, read_time};
+use fairpost_witness::ledger::{AppliedEntryRecord, read_field_count, read_leaf_index, read_time};
 use fairpost_witness::signing::persistent_state::{
-    PersistedVoteBatch, QuorumCertificateLocation, ReceiptArrivalRecord, SigningState, StoredPaxosPromise,
-    name,
+    QuorumCertificateLocation, ReceiptArrivalRecord, SigningState, StoredBallot, StoredPaxosPromise,
+    digest_of_block,
 };
 use fairpost_witness::signing::rollback_detection::{LatestSignatures, SignedMessageWithCounter};
 use fairpost_witness::signing::safety_rules::{MerkleTreeHead, PriorSignatures};
@@ -88,7 +88,7 @@ const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
 const BLAME_RECORDS: ColumnFamilySpec = ColumnFamilySpec::new("blamed");
 /// By member: its highest-numbered signed message.
 const LATEST_SIGNATURES: ColumnFamilySpec = ColumnFamilySpec::new("newest");
-/// Blocks with certificates, and blocks of truncated forks, by sequence and [`name`].
+/// Blocks with certificates, and blocks of truncated forks, by sequence and [`digest_of_block`].
 const SAVED_BLOCKS: ColumnFamilySpec = ColumnFamilySpec::new("left-blocks");
 /// Evidence from truncated forks, by exchange, round and the record's digest.
 const FORK_EVIDENCE: ColumnFamilySpec = ColumnFamilySpec::new("left");
@@ -146,7 +146,7 @@ impl From<MalformedVoteRecord> for Error {
 fn write_promise(promise: &StoredPaxosPromise) -> Vec<u8> {
     let certificate = promise.certificate.as_ref().map(QuorumCertificate::to_bytes);
     let mut writer = Writer::new();
-    writer.array(4).uint(promise.number).bytes_or_null(certificate.as_deref());
+    writer.array(4).uint(promise.signature_number).bytes_or_null(certificate.as_deref());
     match promise.receipt {
         None => writer.null(),
         Some(receipt) => writer.uint(receipt.millis()),
@@ -163,7 +163,7 @@ fn read_promise(bytes: &[u8]) -> Result<StoredPaxosPromise, Error> {
     let receipt = if reader.null() { None } else { Some(read_time(&mut reader)?) };
     let clock = read_time(&mut reader)?;
     reader.finish()?;
-    Ok(StoredPaxosPromise { number, certificate, receipt, clock })
+    Ok(StoredPaxosPromise { signature_number: number, certificate, receipt, clock })
 }
 
 fn read_receipt(bytes: &[u8]) -> Result<ReceiptArrivalRecord, Error> {
@@ -173,7 +173,7 @@ fn read_receipt(bytes: &[u8]) -> Result<ReceiptArrivalRecord, Error> {
     let (nro, nrr) = (reader.bytes_or_null()?, reader.bytes_or_null()?);
     let evidence = nro.zip(nrr).map(|(nro, nrr)| (nro.to_vec(), nrr.to_vec()));
     reader.finish()?;
-    Ok(ReceiptArrivalRecord { seen: seen_at, signed: evidence })
+    Ok(ReceiptArrivalRecord { seen_at, nro_and_nrr: evidence })
 }
 
 pub struct PageOfMailDeadlines {
@@ -238,7 +238,7 @@ impl Store {
         store.restore_checkpoint()?;
         if store.database.is_stand_in() {
             let expected = share.witness().map(hex::encode).unwrap_or_default();
-            return Ok((store, SigningState::Lost { expected, found: None }));
+            return Ok((store, SigningState::StoreLost { expected, found: None }));
         }
         if share.held() == keys::KeyShareAvailability::Nothing {
             let state = share.damage().map(|problem| SigningState::Damaged { problem: problem.to_owned() });
@@ -247,9 +247,9 @@ impl Store {
         let store_id: Option<[u8; 16]> =
             store.database.get(META, STORE_ID)?.and_then(|id| id.try_into().ok());
         let state = match (share.witness(), store_id) {
-            (Some(expected), Some(found)) if expected == found => SigningState::Open,
+            (Some(expected), Some(found)) if expected == found => SigningState::Enabled,
             (Some(expected), found) => {
-                SigningState::Lost { expected: hex::encode(expected), found: found.map(hex::encode) }
+                SigningState::StoreLost { expected: hex::encode(expected), found: found.map(hex::encode) }
             }
             (None, store_id) => {
                 let id = match store_id {
@@ -257,14 +257,14 @@ impl Store {
                     None => store.create_store_id().await?,
                 };
                 share.bind(id)?;
-                SigningState::Open
+                SigningState::Enabled
             }
         };
         let state = match (state, store.rolled_back()?) {
-            (SigningState::Open, Some((stored_counter, signed_counter))) => {
-                SigningState::RolledBack { own: stored_counter, found: signed_counter }
+            (SigningState::Enabled, Some((stored_counter, signed_counter))) => {
+                SigningState::RolledBack { own_counter: stored_counter, reported_counter: signed_counter }
             }
-            (SigningState::Open, None) if share.held() == keys::KeyShareAvailability::Locked => {
+            (SigningState::Enabled, None) if share.held() == keys::KeyShareAvailability::Locked => {
                 SigningState::Locked
             }
             (state, _) => state,
@@ -284,12 +284,12 @@ impl Store {
 
     /// Records a member's verified message if its number is the highest so far. It stays in memory until a later write.
     pub fn note(&self, member: KeyId, number: u64, bytes: &[u8]) {
-        self.latest_signatures.lock().note(member, number, bytes);
+        self.latest_signatures.lock().record(member, number, bytes);
     }
 
     /// A member's highest-numbered signed message that this server has seen.
     pub fn newest(&self, member: &KeyId) -> Option<Vec<u8>> {
-        self.latest_signatures.lock().of(member).map(<[u8]>::to_vec)
+        self.latest_signatures.lock().get(member).map(<[u8]>::to_vec)
     }
 
     /// Syncs those of the members' latest signed messages that are not on disk yet.
@@ -327,7 +327,7 @@ impl Store {
     }
 
     /// The longest evidence log that this server has signed; none before the first.
-    pub fn log(&self) -> Result<Option<MerkleTreeHead>, Error> {
+    pub fn longest_signed_log(&self) -> Result<Option<MerkleTreeHead>, Error> {
         let Some(bytes) = self.database.get(META, SIGNED_TREE_HEAD)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("the signed log position", 2, "2")?;
@@ -349,7 +349,11 @@ impl Store {
     }
 
     /// What this server has signed about an exchange: its vote and its acknowledgement in this round, and its promise.
-    pub fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Error> {
+    pub fn prior_signatures(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<PriorSignatures, Error> {
         let voted = self.database.get(VOTED_LEAVES, voted_key(exchange, round))?;
         let promised = self.database.get(PROMISED_ROUNDS, exchange.as_bytes())?;
         Ok(PriorSignatures {
@@ -358,7 +362,7 @@ impl Store {
                 .transpose()?,
             acknowledged: match round {
                 VotingRound::FIRST => None,
-                round => self.acknowledged(exchange, round)?.map(|(_, leaf)| leaf),
+                round => self.acknowledged_leaf(exchange, round)?.map(|(_, leaf)| leaf),
             },
             promised: promised
                 .map(|bytes| {
@@ -379,7 +383,7 @@ impl Store {
     }
 
     /// All exchanges for which this server has promised a round.
-    pub fn all_promised(&self) -> Result<Vec<ExchangeId>, Error> {
+    pub fn promised_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         let promised = self.database.range(PROMISED_ROUNDS, &[], None, ScanOrder::Ascending)?;
         promised
             .map(|entry| {
@@ -440,7 +444,7 @@ impl Store {
         for record in records.by_ref().take(max_records) {
             let (_, value) = record?;
             let nro = if column == RECEIPTS {
-                read_receipt(&value)?.signed.map(|(nro, _)| nro)
+                read_receipt(&value)?.nro_and_nrr.map(|(nro, _)| nro)
             } else if column == FORK_OPENINGS {
                 Some(forked_log_entries::read_opening(&value)?.nro)
             } else {
@@ -461,8 +465,8 @@ impl Store {
     pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for exchange in exchanges {
-            if let Some(ReceiptArrivalRecord { seen: seen_at, signed: Some(_) }) = self.receipt(exchange)? {
-                put_receipt(&mut ops, exchange, &ReceiptArrivalRecord { seen: seen_at, signed: None });
+            if let Some(ReceiptArrivalRecord { seen_at, nro_and_nrr: Some(_) }) = self.receipt(exchange)? {
+                put_receipt(&mut ops, exchange, &ReceiptArrivalRecord { seen_at, nro_and_nrr: None });
             }
             for column in [FORK_EVIDENCE, FORK_OPENINGS, BUNDLE_EVIDENCE] {
                 for record in self.database.prefix(column, exchange.as_bytes(), ScanOrder::Ascending)? {
@@ -483,7 +487,7 @@ impl Store {
     }
 
     /// Sequence of the last entry that a ballot was chosen for; 0 before the first.
-    pub fn last_chosen(&self) -> Result<u64, Error> {
+    pub fn last_voted_sequence(&self) -> Result<u64, Error> {
         let last = self.database.last(BALLOTS)?;
         last.map_or(Ok(0), |(key, _)| {
             let key: [u8; 8] =
@@ -493,7 +497,7 @@ impl Store {
     }
 
     /// The latest time of an entry in which this server has voted for a leaf.
-    pub fn latest_ballot(&self) -> Result<Timestamp, Error> {
+    pub fn latest_ballot_time(&self) -> Result<Timestamp, Error> {
         self.vote_time(LATEST_BALLOT_TIME)
     }
 
@@ -509,7 +513,7 @@ impl Store {
     }
 
     /// The ballot chosen for exactly this block.
-    pub fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Error> {
+    pub fn own_ballot(&self, block: &AppliedEntryRecord) -> Result<Option<StoredBallot>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         let has_log_root = read_field_count(&mut reader, "a batch of votes", 3..=4)? == 4;
@@ -519,11 +523,11 @@ impl Store {
         let log_root =
             if has_log_root { Some(Digest::new(reader.bytes32("the log's Merkle root")?)) } else { None };
         reader.finish()?;
-        Ok(leaves.and_then(|leaves| PersistedVoteBatch::of(block, number, leaves, ballot, log_root)))
+        Ok(leaves.and_then(|leaves| StoredBallot::of(block, number, leaves, ballot, log_root)))
     }
 
     /// `None` if no ballot was chosen for this sequence, for any block; otherwise whether the ballot has a leaf.
-    pub fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
+    pub fn has_nonempty_ballot(&self, sequence: u64) -> Result<Option<bool>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         read_field_count(&mut reader, "a batch of votes", 3..=4)?;
@@ -533,7 +537,7 @@ impl Store {
 
     /// The number of the last message signed in this epoch. Votes, statements and acknowledgements share one counter,
     /// which only a single task increments.
-    pub fn number(&self) -> Result<u64, Error> {
+    pub fn signature_counter(&self) -> Result<u64, Error> {
         match self.database.get(META, SIGNATURE_COUNTER)? {
             None => Ok(0),
             Some(bytes) => {
@@ -552,10 +556,14 @@ impl Store {
         let mut ops = WriteOps::new();
         for (exchange, seen_at) in receipts {
             if self.receipt(exchange)?.is_none() {
-                put_receipt(&mut ops, exchange, &ReceiptArrivalRecord { seen: *seen_at, signed: None });
+                put_receipt(
+                    &mut ops,
+                    exchange,
+                    &ReceiptArrivalRecord { seen_at: *seen_at, nro_and_nrr: None },
+                );
             }
         }
-        let (mut number, mut longest_signed_log) = (self.number()?, self.log()?);
+        let (mut number, mut longest_signed_log) = (self.signature_counter()?, self.longest_signed_log()?);
         for (block, leaves) in choices {
             number = number.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
             let ballot = vote_tally::root(block, leaves);
@@ -582,7 +590,7 @@ impl Store {
             ops.put(
                 META,
                 LATEST_BALLOT_TIME,
-                time.max(self.latest_ballot()?).millis().to_be_bytes().to_vec(),
+                time.max(self.latest_ballot_time()?).millis().to_be_bytes().to_vec(),
             );
         }
         ops.put(META, SIGNATURE_COUNTER, number.to_be_bytes().to_vec());
@@ -608,7 +616,10 @@ impl Store {
     }
 
     /// The location of an exchange's highest-round stored certificate, whichever log it belongs to.
-    pub fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Error> {
+    pub fn certificate_location(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<QuorumCertificateLocation>, Error> {
         let mut locations =
             self.database.prefix(CERTIFICATE_LOCATIONS, exchange.as_bytes(), ScanOrder::Descending)?;
         let Some((key, value)) = locations.next().transpose()? else { return Ok(None) };
@@ -620,13 +631,13 @@ impl Store {
         reader.array_of("a quorum certificate's log position", 3, "3")?;
         let sequence = reader.uint()?;
         let entry = Digest::new(reader.bytes32("the log entry's digest")?);
-        let leaf_index = read_place(&mut reader)?;
+        let leaf_index = read_leaf_index(&mut reader)?;
         reader.finish()?;
-        Ok(Some(QuorumCertificateLocation { round, sequence, entry, place: leaf_index }))
+        Ok(Some(QuorumCertificateLocation { round, sequence, block_digest: entry, leaf_index }))
     }
 
     /// The stored statement for an exchange and round.
-    pub fn stated(
+    pub fn stored_promise(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -644,8 +655,9 @@ impl Store {
         statement: StoredPaxosPromise,
         openings: &[NewRoundJustification],
     ) -> Result<StoredPaxosPromise, Error> {
-        let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
-        let statement = StoredPaxosPromise { number, ..statement };
+        let number =
+            self.signature_counter()?.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
+        let statement = StoredPaxosPromise { signature_number: number, ..statement };
         let mut ops = WriteOps::new();
         ops.put(PROMISED_ROUNDS, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), write_promise(&statement));
@@ -656,7 +668,7 @@ impl Store {
     }
 
     /// What this server has acknowledged for an exchange and round: the number and the leaf's hash.
-    pub fn acknowledged(
+    pub fn acknowledged_leaf(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -673,7 +685,7 @@ impl Store {
 
     /// Atomically syncs this server's acknowledgements of the certificates of these leaves.
     pub async fn acknowledge(&self, leaves: &[Leaf]) -> Result<(), Error> {
-        let (mut ops, mut number) = (WriteOps::new(), self.number()?);
+        let (mut ops, mut number) = (WriteOps::new(), self.signature_counter()?);
         for leaf in leaves {
             number = number.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
             let record = Writer::new().array(2).uint(number).bytes(leaf.hash().as_bytes()).finish();
@@ -713,8 +725,8 @@ impl Store {
     pub async fn put_certificates(&self, tallies: &[(Tally, VoteBitmap)]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (tally, certified) in tallies {
-            let (sequence, entry_digest) = (tally.block().sequence, name(tally.block()));
-            for (leaf_index, leaf) in tally.fresh(certified) {
+            let (sequence, entry_digest) = (tally.block().sequence, digest_of_block(tally.block()));
+            for (leaf_index, leaf) in tally.unstored_leaves(certified) {
                 let location = Writer::new()
                     .array(3)
                     .uint(sequence)
@@ -767,12 +779,12 @@ pub(super) fn read_votes(bytes: &[u8], block: &AppliedEntryRecord) -> Result<Vec
 }
 
 fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &ReceiptArrivalRecord) {
-    let (nro, nrr) = match &receipt.signed {
+    let (nro, nrr) = match &receipt.nro_and_nrr {
         Some((nro, nrr)) => (Some(nro.as_slice()), Some(nrr.as_slice())),
         None => (None, None),
     };
     let mut writer = Writer::new();
-    writer.array(3).uint(receipt.seen.millis()).bytes_or_null(nro).bytes_or_null(nrr);
+    writer.array(3).uint(receipt.seen_at.millis()).bytes_or_null(nro).bytes_or_null(nrr);
     ops.put(RECEIPTS, exchange.as_bytes(), writer.finish());
     pending_mail_index::add(ops, exchange);
 }
@@ -785,7 +797,7 @@ fn voted_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
 /// The signer's counter in a stored message, which was verified before it was stored.
 pub(crate) fn signature_counter_of(bytes: &[u8]) -> Result<u64, Error> {
     SignedMessageWithCounter::parse(bytes)
-        .map(|message| message.number())
+        .map(|message| message.signature_number())
         .map_err(|error| Error::Damaged(error.to_string()))
 }
 

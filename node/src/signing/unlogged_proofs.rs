@@ -16,7 +16,9 @@ impl UnloggedProofs {
     /// Finds those whose retention period has not ended by `now`.
     pub(crate) fn find(witness: &SigningHandle, ledger: &Ledger, now: Timestamp) -> Result<Self, Error> {
         let (mut by_cursor, retention) = (BTreeMap::new(), witness.member().view.parameters().retention);
-        for id in witness.bundled_exchanges()?.into_iter().chain(witness.0.store().all_left()?) {
+        for id in
+            witness.bundled_exchanges()?.into_iter().chain(witness.0.store().exchanges_with_saved_evidence()?)
+        {
             if let Some(outcome) = ledger.standing(&id)?
                 && ledger.token(&id, outcome.verdict)?.is_some()
                 && witness.can_show(&outcome)?

@@ -3,8 +3,8 @@
 //! # Specification
 //!
 //! An exchange is contested when its last round has lacked the votes for a share for some time, or when shares for it
-//! were refused ([`NewRoundTrigger::stuck`]). The leader acts first, and the others later in case it does not. A member
-//! collects statements and evidence for the next round from all members, until a quorum's determine a leaf
+//! were refused ([`NewRoundTrigger::report_stuck`]). The leader acts first, and the others later in case it does not. A
+//! member collects statements and evidence for the next round from all members, until a quorum's determine a leaf
 //! ([`assemble`]), and submits them to the log. If the exchange stays contested, another round follows. Each round gets
 //! a longer timeout, because a new round aborts the previous one, and on slow members none would otherwise finish.
 //!
@@ -95,7 +95,7 @@ pub struct NewRoundTrigger(mpsc::Sender<ExchangeId>);
 
 impl NewRoundTrigger {
     /// Reports that a quorum of shares could not be collected for this exchange, whose token somebody awaits.
-    pub fn stuck(&self, exchange: ExchangeId) {
+    pub fn report_stuck(&self, exchange: ExchangeId) {
         // A full queue may drop the report, because the caller repeats it.
         let _ = self.0.try_send(exchange);
     }
@@ -262,8 +262,9 @@ async fn open_next_round(options: &Options, exchange: ExchangeId) -> Result<(), 
         add_reply(options, &mut collected, exchange, next_round, member, reply)
             .map_err(|error| describe(&error))?;
         let (witness, statements) = (options.witness.clone(), collected.clone());
-        let build_opening =
-            move || witness.stored_state().next_round(exchange, last_round, &statements, witness.now());
+        let build_opening = move || {
+            witness.stored_state().next_round_opening(exchange, last_round, &statements, witness.now())
+        };
         let assembled = tokio::task::spawn_blocking(build_opening).await.map_err(|error| describe(&error))?;
         if let Some((opening, leaf)) = assembled.map_err(|error| describe(&error))? {
             options.lead.order(Command::Round(opening)).await?;
@@ -306,7 +307,7 @@ fn add_reply(
         Err(problem) => {
             debug!(%exchange, round = %next_round, member, %problem, "a member sent an invalid request for a new \
                 voting round on a mail's outcome");
-            if problem.is_lie() && member != own_index {
+            if problem.proves_misbehavior() && member != own_index {
                 options.witness.blame().statement(member, &exchange, &problem, statement.bytes());
             }
         }

@@ -25,7 +25,7 @@ pub(super) struct PartialLedger {
 
 impl PartialLedger {
     pub(super) fn position(&self) -> Option<LedgerPosition> {
-        self.progress.as_ref().map(RebuildProgress::held)
+        self.progress.as_ref().map(RebuildProgress::position)
     }
 }
 

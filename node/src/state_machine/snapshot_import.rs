@@ -237,7 +237,7 @@ async fn choose_staging(options: &Options<'_>, second_record: Option<&[u8]>) -> 
         return Ok(partial);
     }
     let (staging, progress) = options.ledger.stage_copy().await?;
-    let expected = progress.as_ref().map(RebuildProgress::held);
+    let expected = progress.as_ref().map(RebuildProgress::position);
     if expected != Some(found) {
         return Err(Error::Held { expected, found });
     }
@@ -297,7 +297,7 @@ pub(crate) struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// Starts with the first record, which is the snapshot's target state; see [`LedgerRebuilder::toward`].
+    /// Starts with the first record, which is the snapshot's target state; see [`LedgerRebuilder::new`].
     pub(crate) fn begin(
         first_record: Option<&[u8]>,
         retention: Span,
@@ -305,7 +305,7 @@ impl SnapshotReader {
     ) -> Result<Self, Error> {
         let rebuilder = match first_record.and_then(<[u8]>::split_first) {
             Some((&STATE_RECORD, state)) => {
-                LedgerRebuilder::toward(state, retention, max_time).map_err(Error::Record)
+                LedgerRebuilder::new(state, retention, max_time).map_err(Error::Record)
             }
             other => Err(Error::Kind { expected: "the state record", found: other.map(|(kind, _)| *kind) }),
         };

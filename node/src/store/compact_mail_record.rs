@@ -22,7 +22,7 @@ use fairpost_proto::cose;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_witness::ledger::{
-    DecidedMailRecord, Error, RecordedMailOutcome, read_field_count, read_place, read_time,
+    DecidedMailRecord, Error, RecordedMailOutcome, read_field_count, read_leaf_index, read_time,
 };
 
 /// No message has more parts than bytes. Older records may have a part for every few bytes; current ones have far
@@ -48,7 +48,7 @@ pub(crate) fn pack(exchange: &DecidedMailRecord) -> CompactMailRecord<'_> {
     let mut writer = Writer::new();
     writer.array(if exchange.dropped.is_some() { 8 } else { 7 });
     writer.uint(u64::from(leaf.round.get())).uint(u64::from(leaf.verdict.code())).uint(leaf.time.millis());
-    writer.uint(exchange.sequence).uint(u64::from(exchange.place));
+    writer.uint(exchange.sequence).uint(u64::from(exchange.leaf_index));
     match exchange.dropped {
         None => {
             put_parts(&mut writer, &exchange.nro, &mut certificates);
@@ -113,7 +113,7 @@ pub(super) fn unpack_outcome(exchange: ExchangeId, record: &[u8]) -> Result<Reco
     let mut reader = Reader::new(record);
     read_is_dropped(&mut reader)?;
     let (round, verdict, _time, sequence, leaf_index) = read_head(&mut reader)?;
-    Ok(RecordedMailOutcome { exchange, verdict, sequence, place: leaf_index, round })
+    Ok(RecordedMailOutcome { exchange, verdict, sequence, leaf_index, round })
 }
 
 /// Decodes an exchange's record. `load_certificate` looks up the extracted certificates by digest.
@@ -132,7 +132,7 @@ pub(super) fn unpack<E: From<Error>>(
         DecidedMailRecord {
             leaf,
             sequence,
-            place: leaf_index,
+            leaf_index,
             nro: Vec::new(),
             evidence: None,
             dropped: Some(dropped),
@@ -142,7 +142,7 @@ pub(super) fn unpack<E: From<Error>>(
         let evidence = if reader.null() { None } else { Some(read_parts(&mut reader, load_certificate)?) };
         let (nro_digest, evidence_digest) = (Digest::of(&nro), evidence.as_deref().map(Digest::of));
         let leaf = Leaf { exchange: id, round, verdict, time, nro: nro_digest, evidence: evidence_digest };
-        DecidedMailRecord { leaf, sequence, place: leaf_index, nro, evidence, dropped: None }
+        DecidedMailRecord { leaf, sequence, leaf_index, nro, evidence, dropped: None }
     };
     reader.finish().map_err(Error::from)?;
     Ok(exchange)
@@ -175,7 +175,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, cbor::Error> {
         expected: "1 to 4294967295",
         found: number.to_string(),
     })?;
-    Ok((round, read_verdict(reader)?, read_time(reader)?, reader.uint()?, read_place(reader)?))
+    Ok((round, read_verdict(reader)?, read_time(reader)?, reader.uint()?, read_leaf_index(reader)?))
 }
 
 type Dropped = (Digest, Option<Digest>, fairpost_proto::ids::Timestamp);
@@ -243,7 +243,7 @@ mod tests {
             nro: Digest::of(&nro),
             evidence: evidence.as_deref().map(Digest::of),
         };
-        DecidedMailRecord { leaf, sequence: 9, place: 3, nro, evidence, dropped: None }
+        DecidedMailRecord { leaf, sequence: 9, leaf_index: 3, nro, evidence, dropped: None }
     }
 
     #[test]
@@ -258,7 +258,7 @@ mod tests {
         let (full_size, chain_size) = (exchange.to_bytes().len(), chains.concat().len());
         assert!(packed.record.len() < full_size - chain_size, "{} of {full_size}", packed.record.len());
         assert_eq!(round_trip(&exchange), exchange);
-        let dropped = exchange.drop_bytes(after(9));
+        let dropped = exchange.without_evidence(after(9));
         assert_eq!(round_trip(&dropped), dropped);
         assert!(pack(&dropped).certificates.is_empty());
     }

@@ -106,7 +106,7 @@ mod tests {
         let (ledger, leaf) = (world.ledger(dir.path()), world.leaf(1, Verdict::Expired, after(1)));
         let dropped = Some(after(2));
         let record =
-            DecidedMailRecord { leaf, sequence: 1, place: 0, nro: Vec::new(), evidence: None, dropped };
+            DecidedMailRecord { leaf, sequence: 1, leaf_index: 0, nro: Vec::new(), evidence: None, dropped };
         let (record, mut ops) = (compact_mail_record::pack(&record).record, WriteOps::new());
         for even in (0..4 * IdPage::SIZE).step_by(2) {
             ops.put(EXCHANGES, id(even).as_bytes(), record.clone());

@@ -188,7 +188,7 @@ impl Ledger {
 
     /// This ledger's position; `None` before its first entry.
     pub fn end_position(&self) -> Result<Option<LedgerPosition>, Error> {
-        Ok(rebuild_progress(&self.generation().database)?.map(|progress| progress.held()))
+        Ok(rebuild_progress(&self.generation().database)?.map(|progress| progress.position()))
     }
 
     /// Makes `generation` the current one, and returns the previous one.

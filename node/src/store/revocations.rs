@@ -83,8 +83,11 @@ impl Ledger {
     /// This member's revocation of the certificate, in the ledger or outside it. One that covers the key comes first.
     pub(crate) fn widest_revocation(&self, certificate: &Digest) -> Result<Option<Vec<u8>>, Error> {
         let in_force = self.tenure().revocations();
-        let revocations =
-            in_force.durable(certificate).map(Vec::from).into_iter().chain(self.revocation(certificate)?);
+        let revocations = in_force
+            .synced_revocation(certificate)
+            .map(Vec::from)
+            .into_iter()
+            .chain(self.revocation(certificate)?);
         Ok(revocations.max_by_key(|revocation| in_force.covers_key(revocation)))
     }
 

@@ -11,7 +11,7 @@ use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use fairpost_witness::ledger::AppliedEntryRecord;
-use fairpost_witness::signing::persistent_state::name;
+use fairpost_witness::signing::persistent_state::digest_of_block;
 
 use super::{ColumnFamilySpec, Database, DatabaseScrub, Error, MemoryBudget};
 
@@ -26,7 +26,7 @@ pub(crate) const BUNDLE_CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("
 pub(crate) const BUNDLE_EVIDENCE: ColumnFamilySpec = ColumnFamilySpec::new("handed-evidence");
 
 pub(crate) fn certificate_key(block: &AppliedEntryRecord) -> Vec<u8> {
-    [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
+    [&block.sequence.to_be_bytes()[..], digest_of_block(block).as_bytes()].concat()
 }
 
 /// Sorts the rounds of an exchange in their order.
@@ -39,7 +39,7 @@ pub(crate) enum MalformedVoteRecord {
     #[error(transparent)]
     Cbor(#[from] cbor::Error),
     #[error(transparent)]
-    Signed(#[from] cose::Error),
+    Cose(#[from] cose::Error),
 }
 
 /// A member can have two votes, of which the later one counts. They were verified before they were stored.

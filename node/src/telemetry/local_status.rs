@@ -38,7 +38,7 @@ impl LocalStatus {
     pub(super) fn previous_epoch_deadline(&self) -> Option<Timestamp> {
         let previous_epoch = self.history.state(self.contact.view.epoch().checked_sub(1)?);
         self.hand_over
-            .last_deadline_before()
+            .previous_epoch_last_deadline()
             .filter(|_| previous_epoch.completeness != crate::store::EpochImportStatus::Complete)
     }
 
@@ -81,7 +81,7 @@ impl LocalStatus {
         let not_ready = not_ready
             .map(|reason| if awaits_rollback_check { reason + SHARE_WAITING_SUFFIX } else { reason });
         let disk = resource_usage::disk(&self.data);
-        let longest_wait = witness.longest_uncertified();
+        let longest_wait = witness.oldest_uncertified_age();
         let role = match raft.role {
             // A server that is barred from elections only replicates, so it must not count as a voter.
             "follower" | "candidate" if self.contact.consensus.barred().is_some() => "learner",
@@ -105,7 +105,7 @@ impl LocalStatus {
             uptime_seconds: self.started.elapsed().as_secs(),
             voted_sequence: witness.voted()?,
             epoch: self.contact.view.epoch(),
-            uncertified: witness.uncertified() as u64,
+            uncertified: witness.uncertified_leaf_count() as u64,
             cpu_seconds: resource_usage::cpu().as_secs_f64(),
             resident_bytes: resource_usage::resident_bytes(),
             blamed: witness.blame().names(),

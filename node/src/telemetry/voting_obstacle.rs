@@ -106,12 +106,12 @@ impl Epoch {
 fn responsibility_of(engine: &OpenDatabases, now: Timestamp) -> Responsibility {
     let tenure = engine.ledger.tenure();
     let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
-    let owner = tenure.owner(created);
+    let owner = tenure.epoch_at(created);
     if owner == EpochResponsibleForMail::Next || !matches!(tenure.stage(), HandoverStage::Deciding) {
-        return Responsibility::Ended(tenure.ends().map_or(now, |end| end.with));
+        return Responsibility::Ended(tenure.end_time().map_or(now, |end| end.last_creation_time));
     }
     if owner == EpochResponsibleForMail::This
-        || tenure.ownership(&NEW_MAIL, created) == InheritedMailStatus::Inherited
+        || tenure.inherited_status(&NEW_MAIL, created) == InheritedMailStatus::Inherited
     {
         return Responsibility::Decides;
     }

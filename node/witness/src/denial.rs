@@ -13,50 +13,50 @@ use crate::signing::persistent_state::SigningState;
 
 /// Why this server cannot rule out a verdict.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Doubt {
+pub enum DenialObstacle {
     #[error("the new members are still confirming this mail's outcome after a reconfiguration: retry")]
-    Inherited,
+    InheritedCertificate,
     #[error("this server cannot tell whether the mail has an outcome; try another server")]
-    Forgotten,
+    UnknownState,
     #[error("{0}")]
     Recovering(String),
-    #[error("this server is catching up (at entry {applied} of {signed}); try another server")]
-    Behind { applied: u64, signed: u64 },
+    #[error("this server is catching up (at entry {last_applied} of {last_voted}); try another server")]
+    CatchingUp { last_applied: u64, last_voted: u64 },
     #[error("a quorum has voted on this mail's outcome, which is not signed here yet: retry")]
-    Certified,
+    CertifiedWithoutToken,
 }
 
 impl<F: Storage> SignedMessageRebuilder<F> {
-    pub(crate) fn has_forgotten(&self, state: &SigningState) -> bool {
-        matches!(state, SigningState::RolledBack { .. } | SigningState::Lost { .. })
-            || self.storage().tenure().is_forgotten()
+    pub(crate) fn may_have_lost_state(&self, state: &SigningState) -> bool {
+        matches!(state, SigningState::RolledBack { .. } | SigningState::StoreLost { .. })
+            || self.storage().tenure().may_have_lost_state()
     }
 
     /// Why this server may not answer "undecided" for an exchange that its ledger lacks. `recovery_reason` is set while
     /// its Raft log lacks entries that it once had.
-    pub fn doubt(
+    pub fn denial_obstacle(
         &self,
         exchange: &ExchangeId,
         state: &SigningState,
         recovery_reason: Option<String>,
-    ) -> Result<Option<Doubt>, F::Error> {
+    ) -> Result<Option<DenialObstacle>, F::Error> {
         let storage = self.storage();
         if self.has_inherited_certificate(exchange)? {
-            return Ok(Some(Doubt::Inherited));
+            return Ok(Some(DenialObstacle::InheritedCertificate));
         }
         // A server that cannot sign never closes its epoch, although the next one has taken over.
         let has_epoch_ended = storage.tenure().has_stopped();
-        if self.has_forgotten(state) || has_epoch_ended && *state != SigningState::Open {
-            return Ok(Some(Doubt::Forgotten));
+        if self.may_have_lost_state(state) || has_epoch_ended && *state != SigningState::Enabled {
+            return Ok(Some(DenialObstacle::UnknownState));
         }
-        let (last_applied, last_voted) = (storage.last(), storage.last_chosen()?);
+        let (last_applied, last_voted) = (storage.last_applied(), storage.last_voted_sequence()?);
         // The ledger may have lost the exchange since a share was given, or never have had it.
         let is_certified = self.has_certificate(exchange)?;
         Ok(recovery_reason
-            .map(Doubt::Recovering)
+            .map(DenialObstacle::Recovering)
             .or((last_applied < last_voted)
-                .then_some(Doubt::Behind { applied: last_applied, signed: last_voted }))
-            .or(is_certified.then_some(Doubt::Certified)))
+                .then_some(DenialObstacle::CatchingUp { last_applied, last_voted }))
+            .or(is_certified.then_some(DenialObstacle::CertifiedWithoutToken)))
     }
 }
 
@@ -66,13 +66,13 @@ pub struct PastEpochs {
     pub may_hand_over: bool,
     pub is_any_missing: bool,
     /// Whether other members have announced records that this one lacks.
-    pub may_grow: bool,
+    pub has_unfetched_records: bool,
 }
 
 impl PastEpochs {
     /// Whether the server may answer that the exchange will never have a verdict.
     pub const fn rule_out_verdict(&self, has_record: bool) -> bool {
-        !(has_record || self.may_hand_over || self.is_any_missing || self.may_grow)
+        !(has_record || self.may_hand_over || self.is_any_missing || self.has_unfetched_records)
     }
 }
 

@@ -13,9 +13,9 @@ use crate::signing::log_checkpoint;
 
 /// A member that lists the exchanges of earlier epochs. The caller assigns the index.
 #[derive(Clone, Copy, Debug)]
-pub enum Lister {
+pub enum ListSource {
     /// A member of the previous epoch. For any token, a quorum of them includes an honest one that gave a share.
-    Old(usize),
+    OldMember(usize),
     /// A member of this epoch whose import is complete. One honest peer is enough.
     Peer(usize),
 }
@@ -24,8 +24,8 @@ pub enum Lister {
 pub struct ImportedLists {
     previous_quorum: Quorum,
     current_quorum: Quorum,
-    since_by_old_member: BTreeMap<usize, Timestamp>,
-    since_by_peer: BTreeMap<usize, Timestamp>,
+    unknown_until_by_old_member: BTreeMap<usize, Timestamp>,
+    unknown_until_by_peer: BTreeMap<usize, Timestamp>,
 }
 
 impl ImportedLists {
@@ -33,37 +33,38 @@ impl ImportedLists {
         Self {
             previous_quorum: previous_view.quorum(),
             current_quorum: current_view.quorum(),
-            since_by_old_member: BTreeMap::new(),
-            since_by_peer: BTreeMap::new(),
+            unknown_until_by_old_member: BTreeMap::new(),
+            unknown_until_by_peer: BTreeMap::new(),
         }
     }
 
-    /// Counts a member's list, which covers the exchanges created after `since`. Once enough lists complete the import,
-    /// returns the creation time after which the import covers all exchanges.
+    /// Counts a member's list, which covers the exchanges created after `unknown_until`. Once enough lists complete the
+    /// import, returns the creation time after which the import covers all exchanges.
     ///
-    /// An exchange with a [blank](crate::epoch::import::Finding::is_blank) state is not stored, so that time stands
-    /// for its own. It is therefore no earlier than `latest_blank_since`, the latest `since` of such a state.
+    /// An exchange with a [blank](crate::epoch::import::ImportedMailState::is_blank) state is not stored, so that time
+    /// stands for its own. It is therefore no earlier than `blank_unknown_until`, the latest `unknown_until` of such a
+    /// state.
     pub fn add(
         &mut self,
-        lister: Lister,
-        since: Timestamp,
-        latest_blank_since: Timestamp,
+        lister: ListSource,
+        unknown_until: Timestamp,
+        blank_unknown_until: Timestamp,
     ) -> Option<Timestamp> {
-        Some(self.merge(lister, since)?.max(latest_blank_since))
+        Some(self.merge(lister, unknown_until)?.max(blank_unknown_until))
     }
 
-    fn merge(&mut self, lister: Lister, since: Timestamp) -> Option<Timestamp> {
+    fn merge(&mut self, lister: ListSource, unknown_until: Timestamp) -> Option<Timestamp> {
         match lister {
-            Lister::Old(member) => {
-                self.since_by_old_member.insert(member, since);
-                let times = self.since_by_old_member.values().copied().collect();
-                (self.since_by_old_member.len() >= self.previous_quorum.q())
-                    .then(|| merge_mail_states::since(times, self.previous_quorum.f()))
+            ListSource::OldMember(member) => {
+                self.unknown_until_by_old_member.insert(member, unknown_until);
+                let times = self.unknown_until_by_old_member.values().copied().collect();
+                (self.unknown_until_by_old_member.len() >= self.previous_quorum.q())
+                    .then(|| merge_mail_states::unknown_until(times, self.previous_quorum.f()))
             }
-            Lister::Peer(member) => {
-                self.since_by_peer.insert(member, since);
+            ListSource::Peer(member) => {
+                self.unknown_until_by_peer.insert(member, unknown_until);
                 merge_mail_states::agreed(
-                    &self.since_by_peer.values().copied().collect::<Vec<_>>(),
+                    &self.unknown_until_by_peer.values().copied().collect::<Vec<_>>(),
                     self.current_quorum.f(),
                 )
             }
@@ -83,11 +84,11 @@ impl RevocationConfirmations {
     }
 
     /// Whether an answer confirms. A member whose epoch has ended may have given the next one its list already.
-    pub const fn counts(has_revocation: bool, has_ended: bool) -> bool {
+    pub const fn is_confirmation(has_revocation: bool, has_ended: bool) -> bool {
         has_revocation && !has_ended
     }
 
-    /// Adds a member whose answer [counts](Self::counts). Returns whether the revocation is now acknowledged.
+    /// Adds a member whose answer [counts](Self::is_confirmation). Returns whether the revocation is now acknowledged.
     pub fn add(&mut self, member: usize) -> bool {
         self.members.insert(member);
         self.members.len() >= self.needed

@@ -366,7 +366,7 @@ pub(super) async fn proof_times(
     let request = GetExchangeRequest { exchange: exchange.as_bytes().to_vec(), addresses: false };
     let mut client = cluster.audit_client(member).ok()?;
     let call = client.get_exchange(request_for_epoch(Some(epoch), request));
-    let details = member_timeout(member, cluster.patience, call).await.ok()?.ok()?.into_inner();
+    let details = member_timeout(member, cluster.request_timeout, call).await.ok()?.ok()?.into_inner();
     let proving_rounds = details.rounds.iter().filter(|round| round.certified && details.token_verdict != 0);
     Some(proving_rounds.map(|round| round.recorded_millis).collect())
 }

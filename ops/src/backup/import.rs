@@ -146,7 +146,7 @@ impl<'a> Import<'a> {
     /// Imports a segment's entries with each leaf's evidence (`Kept`). Returns whether any leaf has no token.
     fn import_segment(&mut self, view: &View, segment: &LogSegment) -> Result<bool, Error> {
         let mut reader = segment.open()?;
-        let policy = AppendPolicy::From(&segment.header.node);
+        let policy = AppendPolicy::ExtendFrom(&segment.header.node);
         fill_skipped_entries(self.history, view, segment)?;
         let mut entries = Vec::<ArchivedLogEntry>::new();
         let mut batch_size = 0;
@@ -217,7 +217,7 @@ fn fill_skipped_entries(history: &PastEpochStore, view: &View, segment: &LogSegm
             kept: Vec::new(),
         }
     });
-    history.put_entries(view, AppendPolicy::From(&segment.header.node), skipped.collect())?;
+    history.put_entries(view, AppendPolicy::ExtendFrom(&segment.header.node), skipped.collect())?;
     Ok(())
 }
 

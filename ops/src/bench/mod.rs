@@ -309,7 +309,7 @@ impl<'a> Benchmark<'a> {
 
     /// Waits until every member is ready, for at most the request timeout, because an election may be in progress.
     async fn wait_until_ready(&self) -> Result<(), Error> {
-        let deadline = Instant::now() + self.cluster.patience;
+        let deadline = Instant::now() + self.cluster.request_timeout;
         loop {
             match self.check_ready().await {
                 Err(Error::NotReady { .. }) if Instant::now() < deadline => {

@@ -51,7 +51,8 @@ impl ServerSample {
 
 impl MetricsSampler {
     pub(super) fn new(cluster: &Cluster) -> Result<Self, Error> {
-        let options = ChannelOptions { request_timeout: Some(cluster.patience), ..ChannelOptions::default() };
+        let options =
+            ChannelOptions { request_timeout: Some(cluster.request_timeout), ..ChannelOptions::default() };
         let clients = cluster.view().members().iter().map(|member| {
             Ok((member.name.clone(), AdminClient::new(cluster.operator.channel(member, options)?)))
         });

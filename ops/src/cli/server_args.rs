@@ -41,7 +41,7 @@ impl ServerArgs {
 
     /// The remote server selected with `--member`, with the operator's credentials.
     pub(crate) fn remote_access(&self) -> anyhow::Result<ServerAdminAccess> {
-        let Cluster { trust, operator, patience: timeout } = self.files.open(self.timeout())?;
+        let Cluster { trust, operator, request_timeout: timeout } = self.files.open(self.timeout())?;
         let name = self.member.as_deref().unwrap_or_default();
         let member = member::find(trust.view(), name).map_err(ExitError::usage)?;
         Ok(ServerAdminAccess::new(member, operator, timeout))

@@ -200,7 +200,8 @@ fn revoke(files: &ClusterFileArgs, only_approve: bool, paths: &[PathBuf]) -> any
         approved.revocation().certificate,
         view.epoch()
     ))?;
-    let cluster = Cluster { trust: trust.clone(), operator: operator.clone(), patience: DEFAULT_TIMEOUT };
+    let cluster =
+        Cluster { trust: trust.clone(), operator: operator.clone(), request_timeout: DEFAULT_TIMEOUT };
     let report = block_on(status::survey(&cluster))?
         .ok()
         .filter(|report| report.state != status::ClusterHealth::Unreached);

@@ -190,7 +190,7 @@ impl ApplyFlags {
         ApplyOptions {
             trust,
             change,
-            log: transcript_path,
+            transcript_path,
             timeout,
             force,
             ignores_old_servers: ignore_old_servers,
@@ -249,7 +249,8 @@ impl ReconfigurationArgs {
         let trust = files.newest_trust()?;
         let operator = OperatorCredentials::open(&files.operator_key_path()?)?;
         let expires_at = operator::now().plus(Span::from_seconds(self.days * 86_400));
-        let thresholds = FaultAndApprovalThresholds { faults: self.faults, agreeing: self.agreeing };
+        let thresholds =
+            FaultAndApprovalThresholds { faults: self.faults, required_approvals: self.agreeing };
         let change =
             block_on(Box::pin(reconfiguration::edit(&trust, &operator, &edits, thresholds, expires_at)))?;
         let change = change.map_err(with_exit_code)?;
@@ -282,7 +283,8 @@ impl RunCommand for ReconfigurationCommand {
                     ))
                     .into());
                 }
-                let options = Options { cards, faults, operators, agreeing, anchors, loss };
+                let options =
+                    Options { cards, faults, operators, required_approvals: agreeing, anchors, loss };
                 let trust = files.newest_trust()?;
                 let level = block_on(cluster::level(trust.view(), DEFAULT_TIMEOUT))?;
                 let change =
@@ -384,7 +386,7 @@ fn apply_dry_run(files: &ClusterFileArgs, flags: ApplyFlags, copies: &[PathBuf])
         if change.change().loss().is_some() { trust_for(&files, &change)? } else { files.newest_trust()? };
     let operator = OperatorCredentials::open(&files.operator_key_path()?)?;
     let options = flags.apply_options(&trust, &change, &transcript_path);
-    let (lines, is_ready) = block_on(Box::pin(reconfiguration::check(&options, &operator)))??;
+    let (lines, is_ready) = block_on(Box::pin(reconfiguration::check_readiness(&options, &operator)))??;
     print(
         &(lines.join("\n")
             + if is_ready { "\nthe change can be applied\n" } else { "\nthe change can't be applied yet\n" }),
@@ -416,13 +418,16 @@ fn apply(
     let acknowledged = block_on(Box::pin(reconfiguration::acknowledged_losses(&options, &operator)))?;
     let applied = block_on(Box::pin(reconfiguration::apply(&options, &operator, &key, report_progress)))?;
     let applied = applied.map_err(|error| match error {
-        ApplyError::Waiting(_) => ExitError::new(TEMPORARY_FAILURE, error).into(),
+        ApplyError::Blocked(_) => ExitError::new(TEMPORARY_FAILURE, error).into(),
         other => anyhow::Error::from(other),
     })?;
     write_trust(&out, &applied.trust)?;
     print(&next_steps(&change, &applied, &out))?;
-    let cluster =
-        Cluster { trust: applied.trust.clone(), operator: operator.clone(), patience: DEFAULT_TIMEOUT };
+    let cluster = Cluster {
+        trust: applied.trust.clone(),
+        operator: operator.clone(),
+        request_timeout: DEFAULT_TIMEOUT,
+    };
     block_on(Box::pin(reconfiguration::follow_up(&cluster, &acknowledged)))?.into_iter().for_each(warn);
     let Some(seconds) = wait else { return Ok(ExitCode::SUCCESS) };
     let (line, code) =
@@ -433,7 +438,7 @@ fn apply(
 
 fn next_steps(change: &ApprovedChange, applied: &ReconfigurationResult, out: &Path) -> String {
     let view = applied.trust.view();
-    let start = applied.from;
+    let start = applied.starts_at;
     let (new_epoch, old_epoch) = (view.epoch(), view.epoch() - 1);
     let names: Vec<&str> = view.members().iter().map(|member| member.name.as_str()).collect();
     let mut backup_advice = format!(

@@ -62,12 +62,14 @@ impl RunCommand for Doctor {
 async fn scrub(targets: &CheckTargets) -> Vec<Finding> {
     let members = match &targets.cluster {
         Some(cluster) => {
-            let trust = newest_trust(cluster.trust.clone(), targets.patience).await;
+            let trust = newest_trust(cluster.trust.clone(), targets.request_timeout).await;
             storage::scrub(cluster, trust.view().members()).await.members
         }
-        None => join_all(targets.configs.iter().map(|path| storage::scrub_local(path, targets.patience)))
-            .await
-            .concat(),
+        None => {
+            join_all(targets.configs.iter().map(|path| storage::scrub_local(path, targets.request_timeout)))
+                .await
+                .concat()
+        }
     };
     members.iter().map(storage::MemberStorage::finding).collect()
 }
@@ -83,7 +85,7 @@ impl CheckTargetArgs {
             let problem = "nothing to check: specify --config, --dir, or --cluster and --operator";
             return Err(ExitError::usage(problem).into());
         }
-        Ok(CheckTargets { configs, cluster, patience: timeout })
+        Ok(CheckTargets { configs, cluster, request_timeout: timeout })
     }
 
     /// The files that the flags name. Environment variables fill in the others, unless `--config` is given.

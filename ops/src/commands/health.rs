@@ -64,7 +64,7 @@ fn poll_health(
                 return Ok((report, code));
             }
             sleep(POLL_INTERVAL).await;
-            cluster.trust = newest_trust(cluster.trust.clone(), cluster.patience).await;
+            cluster.trust = newest_trust(cluster.trust.clone(), cluster.request_timeout).await;
         }
     })?
 }
@@ -77,7 +77,7 @@ pub(crate) fn wait_after_change(
     is_recovery: bool,
 ) -> anyhow::Result<(String, ExitCode)> {
     print_stderr("waiting until the cluster is healthy; `fairpostctl status` shows the progress");
-    let cluster = Cluster { trust, operator, patience: DEFAULT_TIMEOUT };
+    let cluster = Cluster { trust, operator, request_timeout: DEFAULT_TIMEOUT };
     // After a recovery, no former member is left to supply the records.
     let is_final = |report: &Report| {
         is_recovery

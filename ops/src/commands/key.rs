@@ -113,8 +113,12 @@ impl RunCommand for ClusterKeyCommand {
                 let agreed_proposal = approved.agreed()?;
                 let (key, operator) = (read_key(&key_path)?, OperatorCredentials::open(&key_path)?);
                 let timeout = Duration::from_secs(timeout);
-                let options =
-                    Options { without: excluded_members, again: restart, patience: DEFAULT_TIMEOUT, timeout };
+                let options = Options {
+                    without: excluded_members,
+                    again: restart,
+                    request_timeout: DEFAULT_TIMEOUT,
+                    timeout,
+                };
                 let ceremony =
                     Box::pin(key_ceremony::run(agreed_proposal, &operator, &key, &options, print_progress));
                 let generated_key = block_on(ceremony)?.map_err(|error| {

@@ -152,7 +152,7 @@ impl RunCommand for Storage {
                     database,
                     delete,
                     force,
-                    patience: Duration::from_secs(timeout),
+                    request_timeout: Duration::from_secs(timeout),
                 };
                 let set_aside = block_on(storage::rebuild(&options))?.map_err(|error| {
                     ExitError::new(

@@ -49,7 +49,7 @@ pub struct CheckTargets {
     /// The cluster, with the credentials for querying its members.
     pub cluster: Option<Cluster>,
     /// How long to wait for a member.
-    pub patience: Duration,
+    pub request_timeout: Duration,
 }
 
 /// Runs all checks.
@@ -89,12 +89,13 @@ pub async fn run(targets: &CheckTargets, now: Timestamp) -> Report {
         };
         findings.extend(files::check_all(path, &config, now));
         findings.extend(
-            machine::check_all(&config, files::advertised_address(server, &config), targets.patience).await,
+            machine::check_all(&config, files::advertised_address(server, &config), targets.request_timeout)
+                .await,
         );
         // Without an operator key, query the cluster with a local member's identity key. Its newest epoch is used,
         // because that trust file includes all earlier ones.
         if targets.cluster.is_none()
-            && let Ok(mut cluster) = Cluster::open(&config.trust, &config.identity, targets.patience)
+            && let Ok(mut cluster) = Cluster::open(&config.trust, &config.identity, targets.request_timeout)
         {
             cluster.trust = settings::own_trust(&config).unwrap_or(cluster.trust);
             if cluster_as_local_member.as_ref().is_none_or(|previous| {
@@ -110,7 +111,7 @@ pub async fn run(targets: &CheckTargets, now: Timestamp) -> Report {
     }
     if let Some(cluster_as_local_member) = &mut cluster_as_local_member {
         let (trust, conflict) =
-            newest_trust_from(None, cluster_as_local_member.trust.clone(), targets.patience).await;
+            newest_trust_from(None, cluster_as_local_member.trust.clone(), targets.request_timeout).await;
         cluster_as_local_member.trust = trust;
         let advice = "stop this server if it is from before that recovery";
         findings
@@ -120,7 +121,7 @@ pub async fn run(targets: &CheckTargets, now: Timestamp) -> Report {
     }
     if let Some(cluster) = &targets.cluster {
         // The status query below uses the given trust file, not the newest, so that it reports an outdated one.
-        let (_, conflict) = newest_trust_from(None, cluster.trust.clone(), targets.patience).await;
+        let (_, conflict) = newest_trust_from(None, cluster.trust.clone(), targets.request_timeout).await;
         let advice = "specify that file with --cluster, and stop any server from before that recovery";
         findings
             .extend(conflict.map(|conflict| {

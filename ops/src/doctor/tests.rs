@@ -109,8 +109,8 @@ async fn only_a_conflicting_view_calls_for_the_current_trust_file() {
     operator::write_key(&key, &ed25519_dalek::SigningKey::from_bytes(&[7; 32])).unwrap();
     let timeout = Duration::from_secs(60);
     let credentials = OperatorCredentials::open(&key).unwrap();
-    let cluster = Cluster { trust: world.trust.clone(), operator: credentials, patience: timeout };
-    let targets = CheckTargets { configs: Vec::new(), cluster: Some(cluster), patience: timeout };
+    let cluster = Cluster { trust: world.trust.clone(), operator: credentials, request_timeout: timeout };
+    let targets = CheckTargets { configs: Vec::new(), cluster: Some(cluster), request_timeout: timeout };
     for (served, is_conflict) in [(&world, false), (&first, false), (&other_branch, true)] {
         world.serve_trust(&served.trust);
         let text = render(&Box::pin(run(&targets, operator::now())).await, false);

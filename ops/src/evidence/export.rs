@@ -272,7 +272,7 @@ async fn open_stream(
     (epoch, request): (u32, ExportEvidenceRequest),
 ) -> Result<Streaming<ExportEvidenceResponse>, Error> {
     let node = || member.name.clone();
-    let timeout = cluster.patience;
+    let timeout = cluster.request_timeout;
     let call = async {
         let client = cluster.audit_client(member);
         let mut client = client.map_err(|reason| Error::Unreached { node: node(), reason })?;

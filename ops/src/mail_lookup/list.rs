@@ -75,7 +75,7 @@ pub struct MailListRow {
 /// A message, and whether a retry may help.
 pub async fn list(cluster: &Cluster, filter: &ListFilter) -> Result<MailListPage, (String, bool)> {
     let view = cluster.view();
-    let timeout = cluster.patience;
+    let timeout = cluster.request_timeout;
     let find_member = |name: &str| match view.member_by_name(name) {
         Some((_, member)) => Ok(vec![member]),
         None => Err((format!("there is no member {name:?}"), false)),

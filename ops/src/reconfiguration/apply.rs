@@ -52,19 +52,19 @@ pub enum Error {
     Operator(#[from] operator::Error),
     /// The resharing transcript is invalid.
     #[error("{path}: {source}; move the file away to restart the key resharing")]
-    Log { path: PathBuf, source: Box<TranscriptError> },
+    Transcript { path: PathBuf, source: Box<TranscriptError> },
     /// A file can't be read or written.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     /// The reconfiguration is blocked, or did not complete within the timeout.
     #[error("the reconfiguration is blocked: {0}; fix that and rerun this command")]
-    Waiting(String),
+    Blocked(String),
     /// The servers have already signed the result of another change.
     #[error(
         "the current servers have already committed to another reconfiguration, change {found}: apply that one \
          first; it is saved as {path}"
     )]
-    Other {
+    RivalChange {
         /// The digest of the other change.
         found: Digest,
         path: PathBuf,
@@ -74,28 +74,28 @@ pub enum Error {
         "the current servers have signed different configurations ({0}), and none can get a quorum: only a disaster \
          recovery lets the cluster decide new mails again"
     )]
-    Split(String),
+    SplitSignatures(String),
     /// A cancellation could leave too few servers that vote on new mails.
     #[error(
         "too late: the new configuration is already signed by {0}, and too few other servers answer to go on without \
          it. Nothing was cancelled: finish the reconfiguration with `fairpostctl change apply`"
     )]
-    TooLate(String),
+    TooLateToCancel(String),
     /// The stored signing request is invalid.
     #[error("{path} is damaged: make sure that all current servers answer, and move the file away")]
-    Request { path: PathBuf },
+    DamagedRequest { path: PathBuf },
     /// The epoch that the change leads to has already started.
     #[error(
         "the new cluster configuration (epoch {epoch}) has already started, through this reconfiguration or another: \
          see `fairpostctl status`"
     )]
-    Begun { epoch: u32 },
+    AlreadyStarted { epoch: u32 },
     /// The record of the new shares in a signing request is invalid.
     #[error(transparent)]
     Shares(#[from] NewSharesError),
     /// The servers' signatures do not establish the next epoch.
     #[error(transparent)]
-    Words(#[from] next_config_signatures::Error),
+    Signatures(#[from] next_config_signatures::Error),
     /// The servers' signature shares cannot be combined into a token.
     #[error("can't combine the threshold signature on the new configuration: {0}")]
     Token(#[from] threshold_signing::Error),
@@ -112,8 +112,7 @@ pub struct ApplyOptions<'a> {
     /// The cluster's trust file before the change.
     pub trust: &'a Trust,
     pub change: &'a ApprovedChange,
-    /// The path of the resharing transcript.
-    pub log: &'a Path,
+    pub transcript_path: &'a Path,
     /// How long to wait for servers.
     pub timeout: Duration,
     /// Whether members may leave although too few others hold the history.
@@ -127,7 +126,7 @@ pub struct ReconfigurationResult {
     /// The new trust file's content.
     pub trust: Trust,
     /// The start time of the new epoch, from which its servers decide new mails.
-    pub from: Timestamp,
+    pub starts_at: Timestamp,
 }
 
 /// Applies the change, reporting progress through `report_progress`.
@@ -145,7 +144,7 @@ pub async fn apply(
     let is_recovery = change.loss().is_some();
     let epoch = change.epoch();
     if epoch <= options.trust.view().epoch() {
-        return Err(Error::Begun { epoch });
+        return Err(Error::AlreadyStarted { epoch });
     }
     let old_members = if is_recovery { &[][..] } else { options.trust.view().members() };
     let old_servers = connect(old_members, epoch - 1, operator)?;
@@ -153,8 +152,9 @@ pub async fn apply(
     if let Some(applied) = Box::pin(result_if_applied(options, &new_servers)).await? {
         return Ok(applied);
     }
-    let ClusterSignedConfig { trust, starts: start_evidence, from: starts_at } = if is_recovery {
-        Box::pin(recovery_check::wait(options, operator, &new_servers, &mut report_progress)).await?;
+    let ClusterSignedConfig { trust, start_proof: start_evidence, starts_at } = if is_recovery {
+        Box::pin(recovery_check::wait_until_safe(options, operator, &new_servers, &mut report_progress))
+            .await?;
         let shares = Box::pin(make_shares(options, operator, key, &mut report_progress)).await?;
         report_progress("the new servers are signing the new configuration");
         Box::pin(recover(options, &new_servers, &shares, &mut report_progress)).await?
@@ -170,7 +170,7 @@ pub async fn apply(
     };
     report_progress(&format!("epoch {} begins at {starts_at}", trust.view().epoch()));
     Box::pin(begin_epoch(options, &old_servers, &new_servers, &trust, &start_evidence)).await?;
-    Ok(ReconfigurationResult { trust, from: starts_at })
+    Ok(ReconfigurationResult { trust, starts_at })
 }
 
 /// Has the old servers sign the next view, once its shares exist.
@@ -185,20 +185,20 @@ async fn reshare_and_sign_view(
     let (objection, signers) =
         tokio::join!(Box::pin(clock_check::objection(options.trust.view(), old_servers)), query_signers());
     if let Some(objection) = objection {
-        return Err(Error::Waiting(objection));
+        return Err(Error::Blocked(objection));
     }
     if let Some(rival_change) = signers.rival_change(options.trust, options.change) {
         // This change may have overwritten the other one's file.
         let rival_digest = rival_change.change().digest();
-        let path = options.log.with_file_name(format!("{:.16}.change", rival_digest.to_string()));
+        let path = options.transcript_path.with_file_name(format!("{:.16}.change", rival_digest.to_string()));
         atomic_file::write(&path, super::text(&rival_change).as_bytes())
             .map_err(|source| Error::Io { path: path.clone(), source })?;
-        return Err(Error::Other { found: rival_digest, path });
+        return Err(Error::RivalChange { found: rival_digest, path });
     }
-    let (signed_request, signed_view) = signing_request::most_signed(options, &signers).unzip();
+    let (signed_request, signed_view) = signing_request::most_signed_request(options, &signers).unzip();
     signers.require_quorum(signed_view, signers.unavailable_names().len())?;
     if signed_request.is_none() {
-        Box::pin(remaining_replicas_check::wait(options, operator, report_progress)).await?;
+        Box::pin(remaining_replicas_check::wait_for_replicas(options, operator, report_progress)).await?;
     }
     let earlier_request =
         if signed_request.is_some() { signed_request } else { signing_request::load(options)? };
@@ -222,7 +222,7 @@ async fn reshare_and_sign_view(
     };
     // Ask again: the change may have been cancelled, or another operator may have started the signing.
     let signers = query_signers().await;
-    let (signed_request, signed_view) = signing_request::most_signed(options, &signers).unzip();
+    let (signed_request, signed_view) = signing_request::most_signed_request(options, &signers).unzip();
     signers.require_quorum(signed_view, 0)?;
     report_progress(if signed_request.is_some() {
         "the current servers have already started signing the new configuration"
@@ -263,7 +263,7 @@ async fn result_if_applied(
         return Ok(None);
     }
     if trust.view().epoch() > change.epoch() || !change.leads_to(&trust) {
-        return Err(Error::Begun { epoch: change.epoch() });
+        return Err(Error::AlreadyStarted { epoch: change.epoch() });
     }
     // Finish an interrupted recovery: servers that have begun no longer sign the view, and no old server notifies the
     // rest.
@@ -276,7 +276,7 @@ async fn result_if_applied(
     start_times.sort_unstable();
     let starts_at =
         start_times.get(start_times.len() / 2).filter(|_| start_times.len() >= trust.view().quorum().q());
-    Ok(starts_at.copied().map(|starts_at| ReconfigurationResult { trust, from: starts_at }))
+    Ok(starts_at.copied().map(|starts_at| ReconfigurationResult { trust, starts_at }))
 }
 
 /// Starts the next epoch's servers, and has them generate their key shares. This commits to nothing, so the change can
@@ -335,7 +335,7 @@ async fn begin_epoch(
             return Ok(());
         }
         if started_at.elapsed() > options.timeout {
-            return Err(Error::Waiting(format!(
+            return Err(Error::Blocked(format!(
                 "only {ready} servers of the new cluster configuration are ready, but {quorum_size} are required"
             )));
         }

@@ -51,7 +51,7 @@ pub async fn cancel(
     if requests.any(|request| view_of(trust, &unapproved, request).is_some())
         && unfrozen_members.count() < trust.view().quorum().q()
     {
-        return Err(Error::TooLate(signers.signed_names().join(", ")));
+        return Err(Error::TooLateToCancel(signers.signed_names().join(", ")));
     }
     let calls =
         servers.into_iter().map(|ServerConnection { name, epochs_client: mut epochs, .. }| async move {
@@ -121,7 +121,7 @@ pub async fn reinstate(
 ) -> Result<Vec<(String, Result<(), String>)>, Error> {
     let servers = connect_newest(trust, change.change(), operator)?;
     if change.change().epoch() <= trust.view().epoch() {
-        return Err(Error::Begun { epoch: change.change().epoch() });
+        return Err(Error::AlreadyStarted { epoch: change.change().epoch() });
     }
     let calls =
         servers.into_iter().map(|ServerConnection { name, handover_client: mut handover, .. }| async move {

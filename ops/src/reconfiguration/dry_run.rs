@@ -16,7 +16,7 @@ use crate::operator::{self, OperatorCredentials};
 /// # Errors
 ///
 /// If the change is not approved, or is not a valid successor of the current view.
-pub async fn check(
+pub async fn check_readiness(
     options: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
 ) -> Result<(Vec<String>, bool), Error> {
@@ -69,7 +69,8 @@ async fn check_signers(
     let change = options.change.change();
     let old_servers = connect(view.members(), view.epoch(), operator)?;
     let signers = Signers::query(options.trust, options.change, &old_servers).await;
-    let signed_view = signing_request::most_signed(options, &signers).map(|(_, signed_view)| signed_view);
+    let signed_view =
+        signing_request::most_signed_request(options, &signers).map(|(_, signed_view)| signed_view);
     let ready_signers = signers.ready_count(signed_view);
     // An expired change can still be completed once it is reinstated.
     change.check_now(options.trust, if ready_signers > 0 { change.until() } else { operator::now() })?;

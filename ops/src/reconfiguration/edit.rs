@@ -60,8 +60,8 @@ pub struct FaultAndApprovalThresholds {
     /// How many servers may be Byzantine. `None` keeps the value, or selects the maximum if members are added or
     /// removed.
     pub faults: Option<usize>,
-    /// How many operator approvals are required. `None` keeps the value, capped at the number of operators.
-    pub agreeing: Option<u64>,
+    /// `None` keeps the value, capped at the number of operators.
+    pub required_approvals: Option<u64>,
 }
 
 /// Builds an unapproved change that applies `edits` to the cluster's newest view. Each member that stays is asked for
@@ -95,7 +95,8 @@ pub async fn edit(
     }
     draft.faults = thresholds.faults.unwrap_or(draft.faults);
     // The number of required approvals must not exceed that of the remaining operators.
-    draft.agreeing = thresholds.agreeing.unwrap_or(draft.agreeing.min(draft.operators.len() as u64));
+    draft.agreeing =
+        thresholds.required_approvals.unwrap_or(draft.agreeing.min(draft.operators.len() as u64));
     Ok(ApprovedChange::new(Change::new(trust, draft, expires_at)?))
 }
 

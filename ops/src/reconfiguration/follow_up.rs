@@ -26,8 +26,11 @@ pub async fn acknowledged_losses(
     {
         return Vec::new();
     }
-    let cluster =
-        Cluster { trust: options.trust.clone(), operator: operator.clone(), patience: CONNECT_TIMEOUT };
+    let cluster = Cluster {
+        trust: options.trust.clone(),
+        operator: operator.clone(),
+        request_timeout: CONNECT_TIMEOUT,
+    };
     let mut acknowledgements =
         Box::pin(status::report(&cluster)).await.map(|report| report.acknowledged).unwrap_or_default();
     acknowledgements.retain(|acknowledgement| status::is_loss_alarm(acknowledgement.alarm));

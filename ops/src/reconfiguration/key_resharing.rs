@@ -32,9 +32,10 @@ pub(super) async fn reshare(
     servers: &[ServerConnection],
     report_progress: &mut impl FnMut(&str),
 ) -> Result<NewShares, Error> {
-    let invalid_transcript = |source| Error::Log { path: options.log.to_owned(), source: Box::new(source) };
-    let io_error = |source| Error::Io { path: options.log.to_owned(), source };
-    let stored = fs::read(options.log).ok().map(|bytes| ResharingTranscript::parse(&bytes));
+    let invalid_transcript =
+        |source| Error::Transcript { path: options.transcript_path.to_owned(), source: Box::new(source) };
+    let io_error = |source| Error::Io { path: options.transcript_path.to_owned(), source };
+    let stored = fs::read(options.transcript_path).ok().map(|bytes| ResharingTranscript::parse(&bytes));
     // Ignore a transcript that an earlier change with the same file name has left.
     let digest = options.change.change().digest();
     let stored = stored
@@ -56,7 +57,7 @@ pub(super) async fn reshare(
         reported_violations = violations.len();
         if let Some(shares) = resharing.outcome() {
             // Save the final transcript for a rerun, by which time the servers may have begun the epoch.
-            atomic_file::write(options.log, &transcript.to_bytes()).map_err(io_error)?;
+            atomic_file::write(options.transcript_path, &transcript.to_bytes()).map_err(io_error)?;
             return Ok(shares);
         }
         let progress = resharing.progress();
@@ -65,7 +66,7 @@ pub(super) async fn reshare(
             && !resharing.without_share().is_empty()
             && let Some(objection) = objection(options, &forecast::query_participants(options, servers).await)
         {
-            return Err(Error::Waiting(objection));
+            return Err(Error::Blocked(objection));
         }
         if progress.attempt == 0 || progress.dead.is_some() {
             let participants = (0..).zip(servers).map(|(index, _)| index).collect();
@@ -73,7 +74,7 @@ pub(super) async fn reshare(
             append_message(&mut resharing, &mut transcript, begin.bytes());
         }
         let bytes = transcript.to_bytes();
-        atomic_file::write(options.log, &bytes).map_err(io_error)?;
+        atomic_file::write(options.transcript_path, &bytes).map_err(io_error)?;
         let calls = servers.iter().map(|server| {
             let (mut client, transcript) = (server.epochs_client.clone(), bytes.clone());
             async move {
@@ -87,7 +88,7 @@ pub(super) async fn reshare(
         });
         let mut obstacles = Vec::new();
         let mut has_progressed = false;
-        let mut ready_to_forgo = Vec::new();
+        let mut locked_servers = Vec::new();
         let mut is_any_down = false;
         for (server, result) in servers.iter().zip(join_all(calls).await) {
             match result.map(tonic::Response::into_inner) {
@@ -99,7 +100,7 @@ pub(super) async fn reshare(
                     if response.lost == joining::Error::NewPassphrase.to_string()
                         && !without_old_share.contains(&server.name)
                     {
-                        ready_to_forgo.push(server);
+                        locked_servers.push(server);
                     }
                     if !response.lost.is_empty() {
                         obstacles.push(format!("{}: {}", server.name, response.lost));
@@ -112,7 +113,7 @@ pub(super) async fn reshare(
             }
         }
         if has_progressed
-            || forgo_locked_shares(options, servers, &ready_to_forgo, &mut without_old_share, report_progress)
+            || forgo_locked_shares(options, servers, &locked_servers, &mut without_old_share, report_progress)
                 .await
         {
             continue;
@@ -132,7 +133,7 @@ pub(super) async fn reshare(
         if started_at.elapsed() > options.timeout {
             let advice = " (if a member cannot be started, propose the change again without it: the commands that \
                 propose take --replace-member and --remove-member)";
-            return Err(Error::Waiting(status_line + if is_any_down { advice } else { "" }));
+            return Err(Error::Blocked(status_line + if is_any_down { advice } else { "" }));
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
@@ -142,22 +143,22 @@ fn objection(options: &ApplyOptions<'_>, participants: &[forecast::Participant])
     forecast::objection(options.trust.view().quorum(), options.change.change().next().quorum(), participants)
 }
 
-/// Tells the servers that are `ready_to_forgo` their locked shares to do so, if that completes the resharing. Returns
-/// whether one was added to `without_old_share`.
+/// Tells `locked_servers` to go on without their old shares, if that completes the resharing. Returns whether one was
+/// added to `without_old_share`.
 async fn forgo_locked_shares(
     options: &ApplyOptions<'_>,
     servers: &[ServerConnection],
-    ready_to_forgo: &[&ServerConnection],
+    locked_servers: &[&ServerConnection],
     without_old_share: &mut Vec<String>,
     report_progress: &mut impl FnMut(&str),
 ) -> bool {
     let previous_count = without_old_share.len();
-    if ready_to_forgo.is_empty()
+    if locked_servers.is_empty()
         || objection(options, &forecast::query_participants(options, servers).await).is_some()
     {
         return false;
     }
-    for ServerConnection { name, handover_client: handover, .. } in ready_to_forgo {
+    for ServerConnection { name, handover_client: handover, .. } in locked_servers {
         let request = ForgoOldShareRequest { change: options.change.change().digest().as_bytes().to_vec() };
         if handover.clone().forgo_old_share(request_with_timeout(request)).await.is_ok() {
             report_progress(&format!(

@@ -30,10 +30,10 @@ use fairpost_proto::trust::Trust;
 
 pub use self::apply::{ApplyOptions, Error as ApplyError, ReconfigurationResult, apply, make_shares};
 pub use self::cancellation::{cancel, reinstate, sign_reinstatement};
-pub use self::dry_run::check;
+pub use self::dry_run::check_readiness;
 pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
 pub use self::follow_up::{acknowledged_losses, follow_up};
-pub use self::signing_request::{adopt, end_request};
+pub use self::signing_request::{adopt_signed_request, end_request};
 pub use self::summary::ReconfigurationSummary;
 use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
@@ -44,9 +44,8 @@ pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
-    /// A file is not a change file.
     #[error("{path}: expected a change file (a proposed reconfiguration): {problem}")]
-    File { path: PathBuf, problem: String },
+    NotAChangeFile { path: PathBuf, problem: String },
     /// There is no such member.
     #[error("{name} is not a member; the members are {members}")]
     NoMember {
@@ -75,7 +74,7 @@ pub enum Error {
     NoCard { name: String, problem: String },
     /// A card, a key or a certificate is invalid.
     #[error(transparent)]
-    Part(#[from] bootstrap_proposal::Error),
+    InvalidInput(#[from] bootstrap_proposal::Error),
     /// The change is invalid.
     #[error(transparent)]
     Change(#[from] config_change::Error),
@@ -90,8 +89,7 @@ pub struct Options {
     pub faults: Option<usize>,
     /// The public keys of all operators, PEM.
     pub operators: Vec<PathBuf>,
-    /// How many operator approvals are required.
-    pub agreeing: Option<u64>,
+    pub required_approvals: Option<u64>,
     /// The certificates of all trusted CAs.
     pub anchors: Vec<PathBuf>,
     /// After a permanent loss of quorum: the latest time at which a server of this epoch may have run.
@@ -120,7 +118,7 @@ pub fn new(
         // With new operators, a majority of them must approve by default.
         draft.agreeing = draft.operators.len() as u64 / 2 + 1;
     }
-    draft.agreeing = options.agreeing.unwrap_or(draft.agreeing);
+    draft.agreeing = options.required_approvals.unwrap_or(draft.agreeing);
     if !options.anchors.is_empty() {
         let anchors = options.anchors.iter().map(|path| read_anchors(path)).collect::<Result<Vec<_>, _>>()?;
         draft.anchors = anchors.concat();
@@ -139,7 +137,7 @@ pub fn new(
 /// If the file cannot be read, or is not a change file.
 pub fn read(path: &Path) -> Result<ApprovedChange, Error> {
     let bytes = fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
-    let invalid_file = |problem: String| Error::File { path: path.to_owned(), problem };
+    let invalid_file = |problem: String| Error::NotAChangeFile { path: path.to_owned(), problem };
     let bytes = armor::decode(armor::CHANGE, &armor::text(&bytes))
         .map_err(|error| invalid_file(error.to_string()))?;
     ApprovedChange::parse(&bytes).map_err(|error| invalid_file(error.to_string()))
@@ -179,7 +177,7 @@ fn verify_approvals(approved: &ApprovedChange, trust: &Trust) -> Result<(), Erro
 /// If the files are for different changes.
 pub fn merge(paths: &[PathBuf]) -> Result<ApprovedChange, Error> {
     let mut copies = paths.iter().map(|path| read(path));
-    let no_files = || Error::File { path: PathBuf::new(), problem: "no file was specified".into() };
+    let no_files = || Error::NotAChangeFile { path: PathBuf::new(), problem: "no file was specified".into() };
     let mut merged = copies.next().ok_or_else(no_files)??;
     for copy in copies {
         merged.merge(copy?)?;

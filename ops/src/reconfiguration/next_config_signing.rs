@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::apply::{ApplyOptions, Error};
 use super::server_connections::{ServerConnection, failure_text, request_with_timeout};
-use super::signing_request::{self, adopt};
+use super::signing_request::{self, adopt_signed_request};
 
 /// How much later than the others a slow server may get its new share.
 const MAX_START_SPREAD_MILLIS: u64 = 30_000;
@@ -39,7 +39,7 @@ pub(super) async fn end_epoch(
         return Ok(signed_config);
     }
     let requirement = format!("{quorum_size} current servers must sign the new configuration");
-    Err(Error::Waiting([vec![requirement], responses.problems].concat().join("; ")))
+    Err(Error::Blocked([vec![requirement], responses.problems].concat().join("; ")))
 }
 
 /// The servers' responses to a request to end their epoch.
@@ -50,8 +50,8 @@ struct SigningResponses {
 }
 
 /// Sends the request to end the epoch to these servers. A response has the request that its server has signed
-/// (`asked`). The remaining servers get the first one that [`adopt`] accepts, so that they converge even if two
-/// operators do this concurrently.
+/// (`asked`). The remaining servers get the first one that [`adopt_signed_request`] accepts, so that they converge even
+/// if two operators do this concurrently.
 async fn request_signatures<'s>(
     options: &ApplyOptions<'_>,
     servers: &mut [(u16, &'s ServerConnection)],
@@ -77,7 +77,8 @@ async fn request_signatures<'s>(
         }
         response.asked
     };
-    let adopt_request = |signed_request| adopt(options.trust, options.change, signed_request, proposed_start);
+    let adopt_request =
+        |signed_request| adopt_signed_request(options.trust, options.change, signed_request, proposed_start);
     let call = |(_, server): (u16, &'s ServerConnection), request| {
         let mut client = server.epochs_client.clone();
         async move { client.end_epoch(request_with_timeout(request)).await.map(tonic::Response::into_inner) }
@@ -123,8 +124,8 @@ pub(super) async fn recover(
     let skew = options.trust.view().parameters().skew.millis();
     let mut signed_config = ClusterSignedConfig::new(trust, options.change.to_bytes())?;
     let (common_start_millis, max_excess_over_honest_start) =
-        common_start(start_times, faults, skew).unwrap_or((signed_config.from.millis(), 0));
-    signed_config.from = Timestamp::from_millis(common_start_millis).unwrap_or(signed_config.from);
+        common_start(start_times, faults, skew).unwrap_or((signed_config.starts_at.millis(), 0));
+    signed_config.starts_at = Timestamp::from_millis(common_start_millis).unwrap_or(signed_config.starts_at);
     // Sleep for a duration, not until the start, because this machine's clock may be wrong. The extra second covers the
     // rounding of creation times.
     tokio::time::sleep(Duration::from_millis(3 * skew + max_excess_over_honest_start + 1000)).await;
@@ -211,7 +212,7 @@ async fn sign_recovery_view(
             0,
             format!("{quorum_size} servers of the next epoch are required to sign the new configuration"),
         );
-        return Err(Error::Waiting(problems.join("; ")));
+        return Err(Error::Blocked(problems.join("; ")));
     }
     let mut trust = options.trust.clone();
     trust.extend(view.clone(), combine(quorum_size, &signature_shares)?)?;

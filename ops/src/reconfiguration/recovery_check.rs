@@ -36,12 +36,12 @@ impl Findings {
     /// Reports the notes, and fails if there is an objection.
     fn report_and_check(self, report_progress: &mut impl FnMut(&str)) -> Result<(), Error> {
         self.notes.iter().for_each(|note| report_progress(note));
-        self.objection.map_or(Ok(()), |objection| Err(Error::Waiting(objection)))
+        self.objection.map_or(Ok(()), |objection| Err(Error::Blocked(objection)))
     }
 }
 
 /// Returns once the recovery may go on.
-pub(super) async fn wait(
+pub(super) async fn wait_until_safe(
     options: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
     new_servers: &[ServerConnection],

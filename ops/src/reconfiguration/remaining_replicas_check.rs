@@ -18,8 +18,11 @@ pub(super) async fn objection(options: &ApplyOptions<'_>, operator: &OperatorCre
     if options.force || change.loss().is_some() || options.trust.view().epoch() == 0 {
         return None;
     }
-    let cluster =
-        Cluster { trust: options.trust.clone(), operator: operator.clone(), patience: CONNECT_TIMEOUT };
+    let cluster = Cluster {
+        trust: options.trust.clone(),
+        operator: operator.clone(),
+        request_timeout: CONNECT_TIMEOUT,
+    };
     match status::survey(&cluster).await {
         Ok(report) if report.history.is_empty() => Some(
             "can't check that the history is replicated: no member reports which members store the past \
@@ -32,7 +35,7 @@ pub(super) async fn objection(options: &ApplyOptions<'_>, operator: &OperatorCre
 }
 
 /// Waits until there is no objection, for at most the timeout in `options`.
-pub(super) async fn wait(
+pub(super) async fn wait_for_replicas(
     options: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
     report_progress: &mut impl FnMut(&str),
@@ -41,7 +44,7 @@ pub(super) async fn wait(
     let mut last_reason = String::new();
     while let Some(reason) = Box::pin(objection(options, operator)).await {
         if started_at.elapsed() > options.timeout {
-            return Err(Error::Waiting(reason));
+            return Err(Error::Blocked(reason));
         }
         if reason != last_reason {
             report_progress(&format!("waiting: {reason}"));

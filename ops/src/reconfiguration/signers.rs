@@ -113,7 +113,7 @@ impl Signers {
         let largest_group = signers_by_view.values().map(Vec::len).max().unwrap_or_default();
         if self.members.len() - self.signed_names().len() + largest_group < self.quorum.q() {
             let groups: Vec<String> = signers_by_view.values().map(|names| names.join(" and ")).collect();
-            return Err(Error::Split(groups.join(" against ")));
+            return Err(Error::SplitSignatures(groups.join(" against ")));
         }
         let mut parts = vec![format!(
             "{} current servers must sign, but only {} can",
@@ -123,7 +123,7 @@ impl Signers {
         let others = self.members.iter().filter(|signer| signer.state != SigningState::Willing);
         parts.extend(others.map(|signer| format!("{} {}", signer.name, signer.state.describe())));
         parts.extend(self.advice(view));
-        Err(Error::Waiting(parts.join("; ")))
+        Err(Error::Blocked(parts.join("; ")))
     }
 
     fn advice(&self, view: Option<Digest>) -> Option<String> {

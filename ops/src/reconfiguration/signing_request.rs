@@ -41,7 +41,7 @@ pub(super) fn proposed_start(options: &ApplyOptions<'_>) -> Timestamp {
 
 /// The request for this change that most servers have signed, with its view. A request is credible if more than `f`
 /// servers report it, or an operator has signed its view.
-pub(super) fn most_signed(
+pub(super) fn most_signed_request(
     options: &ApplyOptions<'_>,
     signers: &Signers,
 ) -> Option<(EndEpochRequest, Digest)> {
@@ -51,14 +51,22 @@ pub(super) fn most_signed(
         if requests().filter(|other| *other == request).count() > options.trust.view().quorum().f() {
             return Some((request.clone(), view));
         }
-        Some((adopt(options.trust, options.change, request.clone(), proposed_start(options).millis())?, view))
+        Some((
+            adopt_signed_request(
+                options.trust,
+                options.change,
+                request.clone(),
+                proposed_start(options).millis(),
+            )?,
+            view,
+        ))
     });
     credible.max_by_key(|(_, view)| signers.count(&SigningState::Signed(*view)))
 }
 
 /// Turns a request that a single server reports into one for the other servers, if an operator has signed its view.
 /// A server can move its start, so the result uses `proposed_start_millis`.
-pub fn adopt(
+pub fn adopt_signed_request(
     trust: &Trust,
     change: &ApprovedChange,
     request: EndEpochRequest,
@@ -74,9 +82,9 @@ pub fn adopt(
     })
 }
 
-/// The file of the stored signing request, next to the resharing transcript (`log`).
+/// The file of the stored signing request, next to the resharing transcript.
 fn path(options: &ApplyOptions<'_>) -> PathBuf {
-    options.log.with_extension("request")
+    options.transcript_path.with_extension("request")
 }
 
 /// The request that an earlier run for this change has stored.
@@ -85,7 +93,7 @@ pub(super) fn load(options: &ApplyOptions<'_>) -> Result<Option<EndEpochRequest>
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read.map_err(|source| Error::Io { path: path(options), source })?,
     };
-    let damaged = || Error::Request { path: path(options) };
+    let damaged = || Error::DamagedRequest { path: path(options) };
     let request = EndEpochRequest::decode(&bytes[..]).map_err(|_| damaged())?;
     let change = ApprovedChange::parse(&request.change).map_err(|_| damaged())?;
     // An earlier change may have had the same file name.
@@ -146,7 +154,7 @@ pub(super) fn with_fresh_start(
 }
 
 fn missing_root_error() -> Error {
-    Error::Waiting("no server reported the root hash of its evidence log".into())
+    Error::Blocked("no server reported the root hash of its evidence log".into())
 }
 
 /// Builds this operator's signed request for the next view, following a log of this size and root, and starting at
@@ -208,12 +216,12 @@ mod tests {
         let options = ApplyOptions {
             trust: &trust,
             change: &ApprovedChange::new(change),
-            log: Path::new("unused"),
+            transcript_path: Path::new("unused"),
             timeout: Duration::ZERO,
             force: false,
             ignores_old_servers: false,
         };
         let error = with_fresh_start(&options, &EndEpochRequest::default(), &key).unwrap_err();
-        assert!(matches!(&error, Error::Waiting(reason) if reason.contains("root hash")), "{error}");
+        assert!(matches!(&error, Error::Blocked(reason) if reason.contains("root hash")), "{error}");
     }
 }

@@ -41,7 +41,8 @@ pub async fn fetch(cluster: &Cluster, mut list: RevocationList) -> Result<Revoca
     let quorum_size = cluster.view().quorum().q();
     let collector = &Collector::new(Arc::new(cluster.trust.clone()), None, &list);
     let calls = (0..).zip(cluster.view().members()).map(|(member, server)| async move {
-        let (connect_timeout, request_timeout) = (cluster.patience, Some(cluster.stream_idle_timeout()));
+        let (connect_timeout, request_timeout) =
+            (cluster.request_timeout, Some(cluster.stream_idle_timeout()));
         let options = ChannelOptions { connect_timeout, request_timeout, ..ChannelOptions::default() };
         let channel = cluster.operator.channel(server, options).map_err(|error| error.to_string())?;
         let source = Source { epoch, member };
@@ -52,9 +53,11 @@ pub async fn fetch(cluster: &Cluster, mut list: RevocationList) -> Result<Revoca
     let mut calls = calls.collect::<FuturesUnordered<_>>();
     let mut complete_lists = 0;
     let mut problems = Vec::new();
-    while let Ok(Some(result)) =
-        timeout(if complete_lists < quorum_size { LIST_TIMEOUT } else { cluster.patience }, calls.next())
-            .await
+    while let Ok(Some(result)) = timeout(
+        if complete_lists < quorum_size { LIST_TIMEOUT } else { cluster.request_timeout },
+        calls.next(),
+    )
+    .await
     {
         match result {
             Ok(is_complete) => complete_lists += usize::from(is_complete),
@@ -98,7 +101,7 @@ pub struct RevokedCertificate {
 impl RevocationReport {
     pub fn new(cluster: &Cluster, fetched: &Revocations) -> Self {
         let mut sorted: Vec<_> = fetched.list.iter().collect();
-        sorted.sort_by_key(|(_, revocation)| revocation.since);
+        sorted.sort_by_key(|(_, revocation)| revocation.revoked_at);
         let authorities = CaKeys::of(&cluster.trust);
         let revocations = sorted.into_iter().map(|(certificate, revocation)| {
             let approved = ApprovedRevocation::parse(&revocation.approved).ok();
@@ -108,7 +111,8 @@ impl RevocationReport {
                 certificate: certificate.to_string(),
                 addresses: chain.map(|chain| chain.leaf_addresses().to_vec()).unwrap_or_default(),
                 covers_key: authorities.covers_key(&revocation.approved),
-                revoked_since: (revocation.since > Timestamp::EPOCH).then(|| revocation.since.to_string()),
+                revoked_since: (revocation.revoked_at > Timestamp::EPOCH)
+                    .then(|| revocation.revoked_at.to_string()),
                 members: fetched
                     .listings
                     .iter()

@@ -408,7 +408,7 @@ fn reshare_with_log(
         let plan = ApplyOptions {
             trust: &trust,
             change: &change,
-            log: &log,
+            transcript_path: &log,
             timeout,
             force: false,
             ignores_old_servers: false,

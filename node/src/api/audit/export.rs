@@ -151,7 +151,7 @@ impl EvidenceLogExport {
             .map_err(internal)?
             .ok_or_else(ledger_replaced_error)?;
         // An audit takes a token beside an uncertified leaf for a lost proof, and this mail's is among the records.
-        if let Some(leaf) = leaves.get(leaf_index).filter(|_| tally.stored(leaf_index).is_none())
+        if let Some(leaf) = leaves.get(leaf_index).filter(|_| tally.certified_leaf(leaf_index).is_none())
             && self.source.witness.is_settled_by_bundle(&leaf.exchange).map_err(internal)?
         {
             leaf_record.token = None;

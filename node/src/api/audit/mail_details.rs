@@ -131,7 +131,7 @@ fn describe_round(
 ) -> Result<(ExchangeRound, bool), Status> {
     let entry_record =
         source.ledger.block(record.sequence).map_err(internal)?.ok_or_else(ledger_replaced_error)?;
-    let (leaf, leaf_index) = (record.leaf, record.place as usize);
+    let (leaf, leaf_index) = (record.leaf, record.leaf_index as usize);
     let tally = source.witness.tally(&entry_record).map_err(internal)?;
     let first_leaf_index = entry_record.log_size.saturating_sub(entry_record.leaves.len() as u64);
     let mut round = ExchangeRound {
@@ -156,5 +156,5 @@ fn describe_round(
         }
     }
     round.certified = round.voters.len() >= source.view.quorum().q();
-    Ok((round, tally.releasable(leaf_index).is_some()))
+    Ok((round, tally.releasable_leaf(leaf_index).is_some()))
 }

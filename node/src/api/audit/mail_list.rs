@@ -150,7 +150,7 @@ fn summarize(
         return Ok(None);
     }
     let token = ledger.token(&leaf.exchange, leaf.verdict).map_err(internal)?;
-    let stage = match (token, tally.releasable(leaf_index as usize)) {
+    let stage = match (token, tally.releasable_leaf(leaf_index as usize)) {
         (Some(_), _) => ExchangeStage::Decided,
         (None, Some(_)) => ExchangeStage::Certified,
         (None, None) => ExchangeStage::Recorded,
@@ -201,7 +201,7 @@ mod tests {
         let ledger = TestSigners::new().ledger(directory.path());
         for sequence in 1..=4 {
             let mut state = LedgerState { sequence, time: after(sequence), ..ledger.state() };
-            let block = state.close(sequence, vec![]);
+            let block = state.finish_block(sequence, vec![]);
             let applied = AppliedEntry { state, outcomes: vec![], block, exchanges: vec![], nodes: vec![] };
             ledger.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
         }

@@ -124,7 +124,7 @@ impl RequestRouter {
                         "a reconfiguration is moving this mail to the cluster's new members: retry",
                     ));
                 }
-                EpochResponsibleForMail::Before => {}
+                EpochResponsibleForMail::Earlier => {}
             }
             if read_history(|| is_decided_by(&engine, &exchange)).await {
                 return Ok(Route::Engine(engine));
@@ -185,7 +185,7 @@ impl RequestRouter {
             is_any_missing: !missing_epochs
                 .iter()
                 .all(|epoch| self.history.is_loss_accepted(*epoch, &is_loss_acknowledged)),
-            may_grow: (0..engine.epoch()).any(|epoch| self.history.expects_more(epoch)),
+            has_unfetched_records: (0..engine.epoch()).any(|epoch| self.history.expects_more(epoch)),
         };
         match past_epochs.rule_out_verdict(has_record) {
             true if missing_epochs.is_empty() => epoch_over_error(),
@@ -203,7 +203,9 @@ impl RequestRouter {
     ) -> bool {
         let tenure = engine.contact.ledger.tenure();
         let has_begun = engine.member.hand_over.begins().is_some_and(|starts_at| starts_at < clock::now());
-        if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(InheritedMailStatus::Unknown) {
+        if !has_begun
+            || tenure.inherited_status_of(&request.get_ref().nro) != Some(InheritedMailStatus::Unknown)
+        {
             return false;
         }
         let PartyRequest { request: signed_request, nro, evidence } = request.get_ref().clone();

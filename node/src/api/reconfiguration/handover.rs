@@ -240,7 +240,7 @@ impl Handover for ReconfigurationService {
                     let signer = &old_engine.member.ending;
                     response.is_reinstated =
                         signer.files.is_reinstated(change.change().digest()).map_err(error::internal)?;
-                    signer.not_before().map_err(error::internal)?
+                    signer.blocking_future_date().map_err(error::internal)?
                 }
                 None if has_no_epoch => {
                     Boundary::ahead_of_recovery(&data_directory, &history).map_err(error::internal)?

@@ -153,7 +153,7 @@ impl Node {
     /// Stores the receipt of exchange `number`, as having arrived at `seen`.
     async fn record_receipt(&self, number: u8, seen: Timestamp) -> ReceiptArrivalRecord {
         let ClientCommand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
-        let receipt = ReceiptArrivalRecord { seen, signed: evidence.map(|nrr| (nro, nrr)) };
+        let receipt = ReceiptArrivalRecord { seen_at: seen, nro_and_nrr: evidence.map(|nrr| (nro, nrr)) };
         self.witness.put_receipt(&self.world.exchange(number), &receipt).await.unwrap();
         receipt
     }
@@ -211,7 +211,7 @@ async fn a_truncation_completes_after_a_kill_at_any_step() {
                 let DivergentLogTruncation { last_retained_sequence: to, removed_entries: removed, position } =
                     log_fork::next_truncation_step(to, 1, &node.world.view, &node.ledger, &node.log).unwrap();
                 if half % 2 == 0 {
-                    node.witness.leave(&removed).await.unwrap();
+                    node.witness.save_forked_entries(&removed).await.unwrap();
                 } else {
                     node.ledger.undo(to, position).await.unwrap();
                 }
@@ -251,7 +251,7 @@ async fn a_truncation_completes_after_a_kill_at_any_step() {
                     expected.ledger.rounds(&exchange).unwrap()
                 );
             }
-            let forked_count: usize = node.witness.all_left().unwrap().len();
+            let forked_count: usize = node.witness.exchanges_with_saved_evidence().unwrap().len();
             assert_eq!(forked_count, [4, 3, 3, 3, 2, 1, 0][to as usize], "exchanges after entry {to}");
             let openings = node.witness.left_openings().unwrap();
             let rounds: Vec<u32> = openings.iter().map(|(_, round)| round.get()).collect();
@@ -487,7 +487,7 @@ async fn a_truncation_to_a_missing_entry_is_refused() {
         assert!(error.to_string().contains("is missing"), "{error}");
     }
     assert_eq!(node.records(), records, "nothing was changed");
-    assert!(node.witness.all_left().unwrap().is_empty());
+    assert!(node.witness.exchanges_with_saved_evidence().unwrap().is_empty());
     node.log.plan(1).await.unwrap();
     node.log.drop_plan().await.unwrap();
     assert_eq!(node.log.planned().unwrap(), None, "for a ledger that was removed");
@@ -646,7 +646,7 @@ async fn each_truncated_fork_keeps_its_own_evidence() {
         assert_eq!(leaves(&node.ledger, &exchange).len(), 1);
         node.truncate_fork(0).await.unwrap();
     }
-    let saved_commands = node.witness.left(&exchange).unwrap();
+    let saved_commands = node.witness.saved_evidence(&exchange).unwrap();
     assert!(
         saved_commands.len() == 2 && answers.iter().all(|answer| saved_commands.contains(answer)),
         "{saved_commands:?}"
@@ -683,7 +683,7 @@ async fn retention_drops_evidence_from_the_witness_store_too() {
     {
         node.add(index, Some(node.world.command(number, verdict).into())).await;
     }
-    let saved_count = |exchange| node.witness.left(exchange).unwrap().len();
+    let saved_count = |exchange| node.witness.saved_evidence(exchange).unwrap().len();
     assert_eq!([&reopened, &refused, &last].map(saved_count), [3, 1, 1]);
     assert_eq!(node.witness.left_openings().unwrap().len(), 2);
 
@@ -693,10 +693,10 @@ async fn retention_drops_evidence_from_the_witness_store_too() {
     assert_eq!(node.witness.left_openings().unwrap().len(), 0);
     assert_eq!(
         node.witness.receipt(&refused).unwrap(),
-        Some(ReceiptArrivalRecord { signed: None, ..receipt })
+        Some(ReceiptArrivalRecord { nro_and_nrr: None, ..receipt })
     );
     let retained_receipt = node.witness.receipt(&last).unwrap().unwrap();
-    assert!(retained_receipt.signed.is_some(), "{retained_receipt:?}");
+    assert!(retained_receipt.nro_and_nrr.is_some(), "{retained_receipt:?}");
     assert_eq!((node.witness.kept_from().unwrap(), node.ledger.kept_from().unwrap()), (4, 4));
 }
 
@@ -742,20 +742,25 @@ async fn retention_drops_the_evidence_of_undecided_mails() {
     let expired = node.world.command(6, Verdict::Expired);
     node.add_at(after(2 * LIFETIME), 4, Some(expired.into())).await;
 
-    let has_signed_receipt = |exchange| node.witness.receipt(exchange).unwrap().unwrap().signed.is_some();
-    let fork_record_counts =
-        || (node.witness.all_left().unwrap().len(), node.witness.left_openings().unwrap().len());
+    let has_signed_receipt =
+        |exchange| node.witness.receipt(exchange).unwrap().unwrap().nro_and_nrr.is_some();
+    let fork_record_counts = || {
+        (
+            node.witness.exchanges_with_saved_evidence().unwrap().len(),
+            node.witness.left_openings().unwrap().len(),
+        )
+    };
     for (retention, is_kept, expected_counts) in [(LIFETIME + 1, true, (3, 2)), (LIFETIME, false, (0, 0))] {
         node.retention(Span::from_seconds(retention)).drop_undecided(2).await.unwrap();
         assert_eq!([&decided, &last, &undecided].map(has_signed_receipt), [true, is_kept, is_kept]);
         assert_eq!(
-            (fork_record_counts(), node.witness.left(&reopened).unwrap().is_empty()),
+            (fork_record_counts(), node.witness.saved_evidence(&reopened).unwrap().is_empty()),
             (expected_counts, !is_kept)
         );
     }
     assert_eq!(
         node.witness.receipt(&undecided).unwrap(),
-        Some(ReceiptArrivalRecord { seen: after(12), signed: None })
+        Some(ReceiptArrivalRecord { seen_at: after(12), nro_and_nrr: None })
     );
 }
 
@@ -770,7 +775,7 @@ async fn retention_drops_undecided_mails_across_batches() {
     node.retention(Span::from_seconds(LIFETIME)).drop_undecided(5).await.unwrap();
     let is_kept = |number: &u8| {
         let receipt = node.witness.receipt(&node.world.exchange(*number)).unwrap();
-        receipt.unwrap().signed.is_some()
+        receipt.unwrap().nro_and_nrr.is_some()
     };
     let kept_numbers: Vec<u8> = (1..=12).filter(is_kept).collect();
     assert_eq!(kept_numbers, [7], "only the mail with a verdict keeps its receipt");

@@ -69,7 +69,10 @@ async fn wait_for_confirmation(channel: MemberChannel, epoch: u32, certificate: 
             .map(tonic::Response::into_inner)
         {
             Ok(response)
-                if RevocationConfirmations::counts(!response.revocations.is_empty(), response.has_ended) =>
+                if RevocationConfirmations::is_confirmation(
+                    !response.revocations.is_empty(),
+                    response.has_ended,
+                ) =>
             {
                 return;
             }

@@ -12,7 +12,7 @@ pub use fairpost_witness::epoch::revocations::{Listing, Source, authorized_in};
 use fairpost_witness::epoch::revocations::{RevocationList, RevocationReports};
 use tonic::Status;
 
-use super::Dates;
+use super::RevocationDates;
 use crate::host::background_work;
 use crate::members::MemberChannel;
 use crate::members::grpc_clients::with_timeout;
@@ -25,7 +25,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Parses the revocation time of each certificate. Skips malformed entries, which their sender could have withheld
 /// anyway.
-pub fn parse_dates(revoked: &[RevokedCertificate]) -> Dates {
+pub fn parse_dates(revoked: &[RevokedCertificate]) -> RevocationDates {
     let parse = |entry: &RevokedCertificate| {
         Digest::from_slice(&entry.certificate).zip(Timestamp::from_millis(entry.recorded_millis))
     };
@@ -55,7 +55,7 @@ impl Collector {
     }
 
     /// Fetches a member's list of revoked certificates, unless its fingerprint is the `known` one, and then the signed
-    /// revocations that this server needs (`wants`). Returns whether the member's listing has changed.
+    /// revocations that this server needs. Returns whether the member's listing has changed.
     ///
     /// # Errors
     ///
@@ -82,7 +82,7 @@ impl Collector {
                 to_fetch.extend(
                     listed_certificates
                         .by_ref()
-                        .filter(|digest| self.wants(source, digest))
+                        .filter(|digest| self.should_fetch(source, digest))
                         .take(capacity)
                         .copied(),
                 );

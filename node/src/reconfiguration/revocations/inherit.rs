@@ -144,7 +144,7 @@ impl RevocationImporter {
                 continue;
             }
             let time_without_old_members = is_previous_epoch_gone.then(|| started_at.elapsed());
-            if let Some(list) = collector.conclude(
+            if let Some(list) = collector.inherited_list(
                 &self.signed_config,
                 self.inherited_revocations(),
                 time_without_old_members,

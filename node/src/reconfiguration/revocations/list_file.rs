@@ -40,7 +40,7 @@ pub fn read(directory: &Path) -> io::Result<Option<RevocationList>> {
 pub fn write(directory: &Path, list: &RevocationList) -> io::Result<()> {
     let mut entries = Writer::new();
     entries.array(list.len());
-    for (certificate, DatedRevocation { since: revoked_at, approved: signed_revocation }) in list {
+    for (certificate, DatedRevocation { revoked_at, approved: signed_revocation }) in list {
         entries.array(3).bytes(certificate.as_bytes()).uint(revoked_at.millis()).bytes(signed_revocation);
     }
     let entries = entries.finish();
@@ -55,7 +55,7 @@ pub fn write(directory: &Path, list: &RevocationList) -> io::Result<()> {
     atomic_file::write(&path(directory), &file.finish())
 }
 
-/// Parses each certificate's revocation time (`since`) and its signed revocation (`approved`).
+/// Parses each certificate's revocation time and its signed revocation (`approved`).
 fn parse(bytes: &[u8]) -> Result<RevocationList, cbor::Error> {
     let mut file = Reader::new(bytes);
     let mut map = file.map()?;
@@ -77,7 +77,7 @@ fn parse(bytes: &[u8]) -> Result<RevocationList, cbor::Error> {
         let (certificate, revoked_at) = (Digest::new(reader.bytes32("a digest")?), read_time(&mut reader)?);
         list.insert(
             certificate,
-            DatedRevocation { since: revoked_at, approved: Bytes::copy_from_slice(reader.bytes()?) },
+            DatedRevocation { revoked_at, approved: Bytes::copy_from_slice(reader.bytes()?) },
         );
     }
     reader.finish()?;

@@ -29,21 +29,26 @@ pub mod list_file;
 mod tests;
 
 use fairpost_proto::ids::Timestamp;
-pub use fairpost_witness::epoch::revocations::{CaKeys, Dates};
+pub use fairpost_witness::epoch::revocations::{CaKeys, RevocationDates};
 
 use crate::store::{self, Ledger};
 pub(super) use acknowledge::acknowledge;
 pub(crate) use inherit::{RevocationImporter, load};
 
 /// The certificates that are revoked in this ledger's epoch, each with the earliest known time. A revocation of this
-/// epoch that is synced only outside the ledger (`kept`) has no recorded time, and gets [`Timestamp::EPOCH`].
-pub(crate) fn revocation_dates(ledger: &Ledger, only_inherited: bool) -> Result<Dates, store::Error> {
-    let mut dates = if only_inherited { Dates::new() } else { ledger.revocation_dates()? };
+/// epoch that is synced only outside the ledger has no recorded time, and gets [`Timestamp::EPOCH`].
+pub(crate) fn revocation_dates(
+    ledger: &Ledger,
+    only_inherited: bool,
+) -> Result<RevocationDates, store::Error> {
+    let mut dates = if only_inherited { RevocationDates::new() } else { ledger.revocation_dates()? };
     for (certificate, inherited) in ledger.tenure().revocations().list().iter() {
-        let revoked_at = dates.entry(*certificate).or_insert(inherited.since);
-        *revoked_at = inherited.since.min(*revoked_at);
+        let revoked_at = dates.entry(*certificate).or_insert(inherited.revoked_at);
+        *revoked_at = inherited.revoked_at.min(*revoked_at);
     }
-    for certificate in ledger.tenure().revocations().kept().into_iter().filter(|_| !only_inherited) {
+    for certificate in
+        ledger.tenure().revocations().synced_certificates().into_iter().filter(|_| !only_inherited)
+    {
         dates.entry(certificate).or_insert(Timestamp::EPOCH);
     }
     Ok(dates)

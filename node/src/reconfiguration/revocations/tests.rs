@@ -30,7 +30,7 @@ async fn collector(world: &TestSigners) -> (Collector, Digest) {
     (collector, certificate)
 }
 
-fn listing(dates: impl Into<Dates>) -> Listing {
+fn listing(dates: impl Into<RevocationDates>) -> Listing {
     Listing { dates: Arc::new(dates.into()), is_complete: true, has_ended: true, ..Listing::default() }
 }
 
@@ -66,7 +66,7 @@ async fn one_member_cannot_change_a_revocations_date() {
             collector.put(Source { epoch: 0, member }, listing([(certificate, after(5))]));
             collector.merge_into(&mut list, 0);
         }
-        assert_eq!(list[&certificate].since, after(5));
+        assert_eq!(list[&certificate].revoked_at, after(5));
     }
 }
 
@@ -97,8 +97,10 @@ fn the_revocation_file_is_stable_and_detects_damage() {
         0707070707070707070707070707070707070707070707070707070707071903e843616263025820\
         beb1b1d7584a6f3fe79313aadbc38b813f9667744ced06c677299253197b0f40";
     let (dir, since) = (tempfile::tempdir().unwrap(), Timestamp::from_millis(1000).unwrap());
-    let list =
-        RevocationList::from([(Digest::new([7; 32]), DatedRevocation { since, approved: "abc".into() })]);
+    let list = RevocationList::from([(
+        Digest::new([7; 32]),
+        DatedRevocation { revoked_at: since, approved: "abc".into() },
+    )]);
     list_file::write(dir.path(), &list).unwrap();
     assert_eq!(list_file::read(dir.path()).unwrap(), Some(list));
     let bytes = std::fs::read(list_file::path(dir.path())).unwrap();

@@ -118,9 +118,9 @@ impl StateExporter {
                 importer
                     .inherited_state(exchange)?
                     .or(unknown_past_until(importer, is_previous_epoch_gone)
-                        .map(PreviousEpochMailState::nothing))
+                        .map(PreviousEpochMailState::blank))
             }
-            None => Some(PreviousEpochMailState::nothing(self.boundary())),
+            None => Some(PreviousEpochMailState::blank(self.boundary())),
         };
         let record = self.history.find(exchange)?;
         Ok(self

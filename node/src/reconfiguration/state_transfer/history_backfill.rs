@@ -13,7 +13,7 @@ use std::time::Duration;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::{GetNodeRequest, ListExchangeIdsRequest, LogPrefix};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_witness::quorums::{ImportedLists, Lister};
+use fairpost_witness::quorums::{ImportedLists, ListSource};
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use tokio::time::sleep;
 use tonic::Code;
@@ -82,7 +82,7 @@ impl StateImporter {
         // inherited.
         let mut has_own_list = false;
         if let Some(own_index) = self.own_old_index {
-            match self.import_list(Lister::Old(own_index), &mut request.clone()).await {
+            match self.import_list(ListSource::OldMember(own_index), &mut request.clone()).await {
                 Ok(_) => has_own_list = true,
                 Err(Error::Call(status)) if !is_transient(&status) => {}
                 Err(error) => return Err(error),
@@ -149,13 +149,13 @@ impl StateImporter {
     /// Imports the mails that the old members and this epoch's other members list, until enough lists are read to their
     /// end. Returns a time: the import has every mail that was created after it.
     async fn import_lists(self: &Arc<Self>, request: &ListExchangeIdsRequest) -> Option<Timestamp> {
-        let old_members = (0..self.old_member_channels.len()).map(Lister::Old);
+        let old_members = (0..self.old_member_channels.len()).map(ListSource::OldMember);
         let mut lists = FuturesUnordered::new();
         let mut imported_lists = ImportedLists::new(&self.previous_view, self.trust.view());
-        for lister in old_members.chain((0..self.peer_channels.len()).map(Lister::Peer)) {
+        for lister in old_members.chain((0..self.peer_channels.len()).map(ListSource::Peer)) {
             let mut request = request.clone();
             lists.push(async move {
-                if matches!(lister, Lister::Peer(_)) {
+                if matches!(lister, ListSource::Peer(_)) {
                     sleep(OLD_MEMBERS_HEAD_START).await;
                     request = ListExchangeIdsRequest { epoch: request.epoch, ..Default::default() };
                 }
@@ -175,7 +175,7 @@ impl StateImporter {
     /// Retries [`Self::import_list`] until it succeeds. Restarts the list if the member rejects the cursor.
     async fn import_list_with_retries(
         self: &Arc<Self>,
-        lister: Lister,
+        lister: ListSource,
         mut request: ListExchangeIdsRequest,
     ) -> Timestamp {
         let backoff = Backoff::new();
@@ -195,26 +195,26 @@ impl StateImporter {
     /// according to the member, the list is complete for the mails created after it.
     async fn import_list(
         self: &Arc<Self>,
-        lister: Lister,
+        lister: ListSource,
         request: &mut ListExchangeIdsRequest,
     ) -> Result<Timestamp, Error> {
         let channel = match lister {
-            Lister::Old(index) => self.old_member_channels.get(index),
-            Lister::Peer(index) => self.peer_channels.get(index),
+            ListSource::OldMember(index) => self.old_member_channels.get(index),
+            ListSource::Peer(index) => self.peer_channels.get(index),
         };
         let channel = channel.ok_or(Error::Invalid("there is no such member"))?;
         loop {
             let page = match lister {
-                Lister::Old(_) => {
+                ListSource::OldMember(_) => {
                     call_with_timeout(old_member_client(channel).list_exchange_ids(request.clone())).await?
                 }
-                Lister::Peer(_) => {
+                ListSource::Peer(_) => {
                     call_with_timeout(peer_client(channel).list_imported_ids(request.clone())).await?
                 }
             };
             let is_history_page = match lister {
-                Lister::Old(_) => lists_history(&request.cursor),
-                Lister::Peer(_) => request.cursor.first() == Some(&CURSOR_TAG_DECIDED),
+                ListSource::OldMember(_) => lists_history(&request.cursor),
+                ListSource::Peer(_) => request.cursor.first() == Some(&CURSOR_TAG_DECIDED),
             };
             let exchanges = page.exchanges.as_chunks().0.iter().copied().map(ExchangeId::new).collect();
             self.import_missing(exchanges, is_history_page).await?;
@@ -252,7 +252,9 @@ impl StateImporter {
     /// Imports one exchange, after a bounded wait if many verdicts still await their quorum certificate.
     async fn import_paced(self: &Arc<Self>, exchange: ExchangeId) -> Result<(), Error> {
         let backoff = Backoff::new();
-        while self.witness.uncertified() > MAX_UNCERTIFIED_VERDICTS && backoff.elapsed() < MAX_BACKLOG_WAIT {
+        while self.witness.uncertified_leaf_count() > MAX_UNCERTIFIED_VERDICTS
+            && backoff.elapsed() < MAX_BACKLOG_WAIT
+        {
             backoff.pause().await;
         }
         self.import_exchange(exchange).await

@@ -11,7 +11,7 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
 use fairpost_witness::epoch::closing::{self, Closing};
-use fairpost_witness::epoch::import::{Answers, Finding, ImportRules};
+use fairpost_witness::epoch::import::{CollectedClosings, ImportRules, ImportedMailState};
 use fairpost_witness::epoch::tenure::InheritedMailStatus;
 use fairpost_witness::records::TokenVerifier;
 use fairpost_witness::signing::persistent_state::PreviousEpochMailState;
@@ -58,7 +58,7 @@ pub struct StateImporter {
     pub(super) history: history_replication::HistoryReplicator,
     /// Set when the import is complete: the value of [`Self::complete_since`], and how many verdicts the history had.
     pub(super) completion: OnceLock<(Timestamp, u64)>,
-    /// The exchanges without any inherited state, each with its [`PreviousEpochMailState::since`].
+    /// The exchanges without any inherited state, each with its [`PreviousEpochMailState::unknown_until`].
     blank_exchanges: Mutex<LruCache<ExchangeId, Timestamp>>,
     /// The latest of those times, including the evicted ones.
     pub(super) latest_blank_since: Mutex<Timestamp>,
@@ -114,8 +114,8 @@ impl StateImporter {
     /// The creation time after which this member knows every mail's past, once the import is complete. Completeness
     /// relies on the history, so this is `None` while the history has fewer verdicts than it had at completion.
     pub fn complete_since(&self) -> Option<Timestamp> {
-        let (since, verdict_count) = *self.completion.get()?;
-        (self.history.verdicts_before(self.epoch())? >= verdict_count).then_some(since)
+        let (unknown_until, verdict_count) = *self.completion.get()?;
+        (self.history.verdicts_before(self.epoch())? >= verdict_count).then_some(unknown_until)
     }
 
     /// The inherited state of an exchange that has no token in the history, or `None` if the old members must be asked.
@@ -126,7 +126,7 @@ impl StateImporter {
         // Read the completion first: every state is stored before it, so none can be missed in between.
         let complete_since =
             self.complete_since().or_else(|| self.blank_exchanges.lock().get(exchange).copied());
-        Ok(self.store.inherited(exchange)?.or(complete_since.map(PreviousEpochMailState::nothing)))
+        Ok(self.store.inherited_state(exchange)?.or(complete_since.map(PreviousEpochMailState::blank)))
     }
 
     /// Imports an exchange: afterwards either the history has its token, or [`Self::inherited_state`] has its state.
@@ -141,10 +141,11 @@ impl StateImporter {
         let merged_closings =
             select_ok([self.ask_old_members(exchange).boxed(), self.ask_peers(exchange).boxed()]).await?.0;
         let has_nothing_to_store = merged_closings.is_blank();
-        let Finding::Undecided { inherited: state, evidence, receipt } = merged_closings else {
+        let ImportedMailState::Undecided { inherited: state, evidence, receipt } = merged_closings else {
             return Ok(());
         };
-        let PreviousEpochMailState { since: complete_since, is_blocked, certificate, .. } = &state;
+        let PreviousEpochMailState { unknown_until: complete_since, forbids_verdict, certificate, .. } =
+            &state;
         if has_nothing_to_store {
             let mut latest_blank_since = self.latest_blank_since.lock();
             *latest_blank_since = *complete_since.max(&latest_blank_since);
@@ -152,29 +153,28 @@ impl StateImporter {
             return Ok(());
         }
         let verdict = certificate.as_ref().map(|certificate| certificate.leaf().verdict);
-        info!(%exchange, ?verdict, is_blocked, "importing a pending mail from the previous cluster configuration");
+        info!(%exchange, ?verdict, is_blocked = forbids_verdict, "importing a pending mail from the previous cluster configuration");
         Ok(self.store.inherit(&exchange, &state, &evidence, receipt).await?)
     }
 
-    /// Has the witness merge the members' closings (`judge`). If they include the mail's token, stores its record in
-    /// the history.
+    /// Has the witness merge the members' closings. If they include the mail's token, stores its record in the history.
     pub(super) async fn evaluate_closings(
         self: &Arc<Self>,
         exchange: ExchangeId,
-        closings: Answers,
-    ) -> Result<Finding, Error> {
+        closings: CollectedClosings,
+    ) -> Result<ImportedMailState, Error> {
         let importer = Arc::clone(self);
         let task = spawn_blocking(move || {
             let rules = ImportRules {
                 trust: &importer.trust,
-                before: &importer.previous_view,
+                previous_view: &importer.previous_view,
                 was_member: importer.own_old_index.is_some(),
                 now: clock::now(),
                 tokens: &TokenVerifier::default(),
             };
             let merged_closings =
-                rules.judge(exchange, &closings).map_err(|problem| Error::Invalid(problem.0))?;
-            if let Finding::Decided(record) = &merged_closings
+                rules.merge_closings(exchange, &closings).map_err(|problem| Error::Invalid(problem.0))?;
+            if let ImportedMailState::Decided(record) = &merged_closings
                 && let Some(view) = importer.trust.view_of(record.epoch)
             {
                 importer.history.put(view, record.clone())?;
@@ -186,7 +186,7 @@ impl StateImporter {
 
     /// Collects the old members' closings until `q` or more of them determine the exchange's state. If this server was
     /// an old member, also waits for its own closing, the only record of how it has voted.
-    async fn ask_old_members(self: &Arc<Self>, exchange: ExchangeId) -> Result<Finding, Error> {
+    async fn ask_old_members(self: &Arc<Self>, exchange: ExchangeId) -> Result<ImportedMailState, Error> {
         let request =
             GetClosingRequest { epoch: self.previous_view.epoch(), exchange: exchange.as_bytes().to_vec() };
         let calls =
@@ -196,7 +196,7 @@ impl StateImporter {
             });
         let mut responses = calls.collect::<FuturesUnordered<_>>();
         let quorum = self.previous_view.quorum().q();
-        let (mut closings, mut reply_charges) = (Answers::default(), Vec::new());
+        let (mut closings, mut reply_charges) = (CollectedClosings::default(), Vec::new());
         let mut awaits_own_closing = self.own_old_index.is_some();
         let mut merged_closings = Err(Error::TooFew { found: 0, needed: quorum });
         while merged_closings.is_err()
@@ -208,7 +208,7 @@ impl StateImporter {
                 Ok((closing, charge)) => {
                     reply_charges.push(charge);
                     closings.own = closings.own.or(is_own.then(|| closing.clone()));
-                    closings.all.insert(index, closing);
+                    closings.by_member.insert(index, closing);
                 }
                 Err(status) if is_own && is_transient(&status) => return Err(status.into()),
                 Err(status) => {
@@ -216,7 +216,7 @@ impl StateImporter {
                         report the state of a mail")
                 }
             }
-            let closing_count = closings.all.len();
+            let closing_count = closings.by_member.len();
             merged_closings = if closing_count < quorum || awaits_own_closing {
                 Err(Error::TooFew { found: closing_count, needed: quorum })
             } else {
@@ -226,7 +226,7 @@ impl StateImporter {
         // A quorum has answered, and nobody is left to ask.
         if let Err(Error::Invalid(problem)) = &merged_closings {
             let members = self.previous_view.members().iter().enumerate();
-            let silent_members = members.filter(|(index, _)| !closings.all.contains_key(index));
+            let silent_members = members.filter(|(index, _)| !closings.by_member.contains_key(index));
             let silent = Vec::from_iter(silent_members.map(|(_, member)| member.name.as_str())).join(", ");
             throttled!(self.log_throttle, () => warn, %exchange, silent, problem, "the old members' reports on a mail \
                 are inconclusive, which holds up the hand-over: start the silent members, or see the runbook \
@@ -237,9 +237,9 @@ impl StateImporter {
 }
 
 impl PreviousEpochState for StateImporter {
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+    fn inherited_status(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
         // Read the history last: a token is stored there before the import completes, so none can be missed in between.
-        closing::status(
+        closing::inherited_status(
             self.inherited_state(exchange).ok().flatten(),
             self.history.has(exchange).ok(),
             created,

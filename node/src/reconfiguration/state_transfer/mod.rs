@@ -75,15 +75,22 @@ pub enum Error {
 }
 
 fn to_wire(closing: Closing) -> GetClosingResponse {
-    let Closing { record, certificate, evidence, receipt_millis, voted_round, is_blocked, since_millis } =
-        closing;
+    let Closing {
+        record,
+        certificate,
+        evidence,
+        receipt_millis,
+        voted_round,
+        forbids_verdict,
+        unknown_until_millis: since_millis,
+    } = closing;
     GetClosingResponse {
         record,
         certificate,
         evidence,
         receipt_millis,
         voted_round,
-        is_blocked,
+        is_blocked: forbids_verdict,
         since_millis,
     }
 }
@@ -98,10 +105,18 @@ fn from_wire(response: GetClosingResponse) -> Closing {
         mut evidence,
         receipt_millis,
         voted_round,
-        is_blocked,
+        is_blocked: forbids_verdict,
         since_millis,
     } = response;
     evidence.truncate(MAX_CLOSING_EVIDENCE);
     evidence.shrink_to_fit();
-    Closing { record, certificate, evidence, receipt_millis, voted_round, is_blocked, since_millis }
+    Closing {
+        record,
+        certificate,
+        evidence,
+        receipt_millis,
+        voted_round,
+        forbids_verdict,
+        unknown_until_millis: since_millis,
+    }
 }

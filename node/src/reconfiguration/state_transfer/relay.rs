@@ -7,7 +7,7 @@ use fairpost_api::limits;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_api::v1::{GetClosingRequest, GetClosingResponse, ListExchangeIdsResponse};
 use fairpost_proto::ids::ExchangeId;
-use fairpost_witness::epoch::import::{Answers, Finding};
+use fairpost_witness::epoch::import::{CollectedClosings, ImportedMailState};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::sleep;
 
@@ -29,11 +29,14 @@ pub(super) fn peer_client(peer: &MemberChannel) -> HandoverClient<MemberChannel>
 
 impl StateImporter {
     /// Asks the other members of this epoch for the closing that they have imported, until more than `f` of them agree.
-    pub(super) async fn ask_peers(self: &Arc<Self>, exchange: ExchangeId) -> Result<Finding, Error> {
+    pub(super) async fn ask_peers(
+        self: &Arc<Self>,
+        exchange: ExchangeId,
+    ) -> Result<ImportedMailState, Error> {
         sleep(OLD_MEMBERS_HEAD_START).await;
         let request =
             GetClosingRequest { epoch: self.previous_view.epoch(), exchange: exchange.as_bytes().to_vec() };
-        let mut closings = Answers { are_relayed: true, ..Answers::default() };
+        let mut closings = CollectedClosings { are_relayed: true, ..CollectedClosings::default() };
         let (mut responses, mut reply_charges) = (FuturesUnordered::new(), Vec::new());
         for (index, peer) in self.peer_channels.iter().enumerate() {
             let (mut peer, request) = (peer_client(peer), request.clone());
@@ -47,8 +50,8 @@ impl StateImporter {
         {
             let Ok((closing, charge)) = response else { continue };
             reply_charges.push(charge);
-            closings.all.insert(index, closing);
-            if closings.all.len() > self.trust.view().quorum().f() {
+            closings.by_member.insert(index, closing);
+            if closings.by_member.len() > self.trust.view().quorum().f() {
                 // If this server was an old member, also fetch its own closing, the only record of how it has voted.
                 if let Some(own_channel) =
                     self.own_old_index.and_then(|index| self.old_member_channels.get(index))

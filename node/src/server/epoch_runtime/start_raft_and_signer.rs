@@ -217,11 +217,11 @@ fn restore_tenure(
     let (signed_config, next_config) = (files.signed_config(trust)?, files.next(trust)?);
     driver::end_epoch(tenure, files.successor(trust)?.as_ref(), next_config.as_ref());
     if files.may_be_frozen() {
-        tenure.reach(HandoverStage::Frozen);
+        tenure.advance_to(HandoverStage::Frozen);
     }
     if files.is_rejoined() {
         // Record that this server may have done more in the epoch than its files show.
-        tenure.forget();
+        tenure.mark_state_lost();
     }
     if let Some(signed_config) = &signed_config {
         revocations::load(&context.config.data, tenure.revocations())?;
@@ -231,7 +231,7 @@ fn restore_tenure(
         if trust.view().epoch() >= shared.history.trust().view().epoch() {
             boundary.report(signed_config, &shared.conditions);
         }
-        tenure.begin(boundary.time);
+        tenure.set_boundary(boundary.time);
     }
     Ok((signed_config, next_config))
 }
@@ -247,7 +247,7 @@ fn open_state_importer(
     };
     let key_and_credentials =
         (cert_chain::key_id(&shared.member_state.identity.verifying_key()), &shared.credentials);
-    let boundary = databases.ledger.tenure().boundary().unwrap_or(signed_config.from);
+    let boundary = databases.ledger.tenure().boundary().unwrap_or(signed_config.starts_at);
     let state_importer =
         StateImporter::open((trust, boundary), key_and_credentials, witness, shared.history.clone())?;
     if let Some(state_importer) = &state_importer {
@@ -292,10 +292,10 @@ async fn recover_stores(
     // harmless only if this node alone is a majority.
     if view.quorum().majority() > 1
         && log.is_new()?
-        && (ledger.tenure().is_forgotten()
+        && (ledger.tenure().may_have_lost_state()
             || has_participated(
                 &signing_state,
-                witness.number()?,
+                witness.signature_counter()?,
                 &CeremonyFilePaths::new(config),
                 &identity.verifying_key(),
             ))
@@ -462,7 +462,7 @@ fn has_participated(
 ) -> bool {
     signature_count > 0
         || match signing_state {
-            SigningState::Lost { .. } | SigningState::Damaged { .. } => true,
+            SigningState::StoreLost { .. } | SigningState::Damaged { .. } => true,
             // A member that has lost all its state has no share, but the ceremony's transcript, fetched from the
             // others, shows whether it had one.
             SigningState::NoShare => ceremony_files.had_share(cert_chain::key_id(identity)),

@@ -46,7 +46,7 @@ impl Rejoiner {
             sleep(CHECK_INTERVAL).await;
             let Some(newest_engine) = self.engines.newest() else { continue };
             let local_epoch = newest_engine.epoch();
-            let is_rejoined = newest_engine.contact.ledger.tenure().is_forgotten();
+            let is_rejoined = newest_engine.contact.ledger.tenure().may_have_lost_state();
             let has_no_leader = newest_engine.contact.consensus.leader().is_none();
             drop(newest_engine);
             // Only epoch 0 has to ask for newer views. In later epochs, history replication polls for them.
@@ -86,8 +86,8 @@ impl Rejoiner {
         let newest_epoch = self.history.trust().view().epoch();
         for engine in self.engines.all().iter().filter(|engine| engine.epoch() + 1 < newest_epoch) {
             let tenure = engine.contact.ledger.tenure();
-            if !tenure.ends().is_some_and(|end| end.is_agreed) {
-                tenure.forget();
+            if !tenure.end_time().is_some_and(|end| end.is_agreed) {
+                tenure.mark_state_lost();
             }
         }
     }

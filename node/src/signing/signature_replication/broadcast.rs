@@ -72,7 +72,7 @@ mod tests {
         let ownership = EpochTimeRange::default();
         let mut batch_wait = std::pin::pin!(wait_for_batch(Duration::from_secs(3600), 0, &ownership));
         assert!(poll!(batch_wait.as_mut()).is_pending());
-        ownership.reach(HandoverStage::Stopped);
+        ownership.advance_to(HandoverStage::Stopped);
         assert!(poll!(batch_wait).is_ready());
     }
 }

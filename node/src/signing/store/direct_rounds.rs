@@ -34,7 +34,7 @@ impl Store {
         for write in writes {
             put_evidence(&mut ops, write);
             put_signatures(&mut ops, write);
-            if write.is_listed() {
+            if write.must_be_handed_over() {
                 pending_mail_index::add(&mut ops, &write.exchange);
             }
             if write.needs_driver() {
@@ -118,7 +118,7 @@ fn put_signatures(ops: &mut WriteOps, write: &DirectWrite) {
         let record = Writer::new().array(2).uint(*number).bytes(leaf.hash().as_bytes()).finish();
         ops.put(ACKNOWLEDGED_LEAVES, round_key(exchange, leaf.round), record);
     }
-    if let Some(DirectVote { leaf, number, .. }) = &write.vote {
+    if let Some(DirectVote { leaf, signature_number: number, .. }) = &write.vote {
         ops.put(VOTED_LEAVES, voted_key(exchange, leaf.round), leaf.hash().as_bytes().to_vec());
         ops.put(META, vote_number_key(exchange, leaf.round), number.to_be_bytes().to_vec());
     }

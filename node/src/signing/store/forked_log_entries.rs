@@ -95,7 +95,7 @@ impl Store {
 
     /// Atomically syncs the blocks, evidence and receipt arrival times of these entries, given newest first, of a fork
     /// that is being truncated. Idempotent.
-    pub async fn leave(&self, entries: &[ForkedLogEntry]) -> Result<(), Error> {
+    pub async fn save_forked_entries(&self, entries: &[ForkedLogEntry]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for ForkedLogEntry { block, seen: seen_at, exchanges, openings, commands } in entries {
             ops.put(SAVED_BLOCKS, certificate_key(block), block.to_bytes());
@@ -111,14 +111,14 @@ impl Store {
                     let stored_receipt = self.receipt(&leaf.exchange)?;
                     let first_seen_at = stored_receipt
                         .as_ref()
-                        .map_or(*seen_at, |stored_receipt| stored_receipt.seen.min(*seen_at));
+                        .map_or(*seen_at, |stored_receipt| stored_receipt.seen_at.min(*seen_at));
                     let nro_and_nrr = stored_receipt
-                        .and_then(|stored_receipt| stored_receipt.signed)
+                        .and_then(|stored_receipt| stored_receipt.nro_and_nrr)
                         .or_else(|| Some((nro.clone(), nrr.clone())));
                     put_receipt(
                         &mut ops,
                         &leaf.exchange,
-                        &ReceiptArrivalRecord { seen: first_seen_at, signed: nro_and_nrr },
+                        &ReceiptArrivalRecord { seen_at: first_seen_at, nro_and_nrr },
                     );
                 }
             }
@@ -171,7 +171,7 @@ impl Store {
     }
 
     /// Each member's highest known signature number at the time of this server's last truncation.
-    pub fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
+    pub fn counters_at_truncation(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
         let Some(bytes) = self.database.get(META, COUNTERS_AT_TRUNCATION)? else {
             return Ok(BTreeMap::new());
         };
@@ -187,8 +187,8 @@ impl Store {
         Ok(counters)
     }
 
-    /// A block saved from a truncated fork or with a certificate, by its [`name`](super::name).
-    pub fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Error> {
+    /// A block saved from a truncated fork or with a certificate, by its [`digest_of_block`](super::digest_of_block).
+    pub fn saved_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Error> {
         let key = [&sequence.to_be_bytes()[..], entry.as_bytes()].concat();
         let block =
             self.database.get(SAVED_BLOCKS, key)?.map(|bytes| AppliedEntryRecord::parse(&bytes)).transpose();
@@ -198,7 +198,7 @@ impl Store {
     /// Finds out, at a start, whether the entries on which this server has voted beyond its ledger were all truncated.
     /// Then nothing is missing here, whereas a lost ledger has taken evidence and tokens with it.
     pub(crate) fn find_truncated_entries(&self, ledger: &Ledger) -> Result<(), Error> {
-        let last_voted = self.last_chosen()?;
+        let last_voted = self.last_voted_sequence()?;
         // Begin with the newest entry, which shows a lost ledger at once.
         for sequence in (ledger.last().saturating_add(1)..=last_voted).rev() {
             if !self.was_truncated(sequence, ledger)? {
@@ -221,7 +221,7 @@ impl Store {
     fn was_truncated(&self, sequence: u64, ledger: &Ledger) -> Result<bool, Error> {
         let is_saved = |block: AppliedEntryRecord| {
             for leaf in &block.leaves {
-                if self.left(&leaf.exchange)?.is_empty()
+                if self.saved_evidence(&leaf.exchange)?.is_empty()
                     && ledger.token(&leaf.exchange, leaf.verdict)?.is_none()
                 {
                     return Ok(false);
@@ -245,7 +245,7 @@ impl Store {
     }
 
     /// The evidence for an exchange from truncated forks.
-    pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
+    pub fn saved_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         let records = self.database.prefix(FORK_EVIDENCE, exchange.as_bytes(), ScanOrder::Ascending)?;
         records.map(|entry| read_client_command(&entry?.1)).collect()
     }
@@ -278,8 +278,8 @@ impl Store {
         bytes.map(|bytes| read_opening(&bytes)).transpose()
     }
 
-    /// The IDs of all exchanges in truncated forks. [`Self::left`] returns the evidence for each.
-    pub fn all_left(&self) -> Result<Vec<ExchangeId>, Error> {
+    /// The IDs of all exchanges in truncated forks. [`Self::saved_evidence`] returns the evidence for each.
+    pub fn exchanges_with_saved_evidence(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut exchanges: Vec<ExchangeId> = Vec::new();
         for entry in self.database.range(FORK_EVIDENCE, &[], None, ScanOrder::Ascending)? {
             let (key, _) = entry?;

@@ -39,7 +39,7 @@ pub(super) fn add(ops: &mut WriteOps, exchange: &ExchangeId) {
 }
 
 fn put_watermark(ops: &mut WriteOps, &LedgerState { sequence, history, .. }: &LedgerState) {
-    ops.put(META, WATERMARK, LedgerPosition { sequence, history, exchanges: 0 }.to_bytes());
+    ops.put(META, WATERMARK, LedgerPosition { sequence, history, exchange_count: 0 }.to_bytes());
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

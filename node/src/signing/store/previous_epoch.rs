@@ -49,9 +49,9 @@ fn key(exchange: &ExchangeId) -> Vec<u8> {
 }
 
 pub(crate) fn put_inherited(ops: &mut WriteOps, exchange: &ExchangeId, inherited: &PreviousEpochMailState) {
-    let PreviousEpochMailState { since, is_blocked, voted: voted_round, certificate } = inherited;
+    let PreviousEpochMailState { unknown_until, forbids_verdict, voted_round, certificate } = inherited;
     let mut writer = Writer::new();
-    writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));
+    writer.array(4).uint(unknown_until.millis()).uint(u64::from(*forbids_verdict));
     writer.uint(voted_round.map_or(0, VotingRound::get).into());
     writer.bytes_or_null(certificate.as_ref().map(QuorumCertificate::to_bytes).as_deref());
     ops.put(META, key(exchange), writer.finish());
@@ -85,16 +85,16 @@ impl Store {
     }
 
     /// The state that an exchange has inherited from earlier epochs, if any.
-    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
+    pub fn inherited_state(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
         let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("a mail imported from the previous cluster configuration", 4, "4")?;
-        let (since, is_blocked) = (read_time(&mut reader)?, reader.uint()? != 0);
+        let (unknown_until, forbids_verdict) = (read_time(&mut reader)?, reader.uint()? != 0);
         let voted_round = VotingRound::new(u32::try_from(reader.uint()?).unwrap_or(u32::MAX));
         let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
         let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
         reader.finish()?;
-        Ok(Some(PreviousEpochMailState { since, is_blocked, voted: voted_round, certificate }))
+        Ok(Some(PreviousEpochMailState { unknown_until, forbids_verdict, voted_round, certificate }))
     }
 
     /// Atomically syncs the state that an exchange inherits from earlier epochs. Its evidence is resubmitted like that
@@ -113,7 +113,7 @@ impl Store {
             ops.put(FORK_EVIDENCE, fork_evidence_key(exchange, VotingRound::FIRST, &record), record);
         }
         if let Some(receipt) = receipt
-            && self.receipt(exchange)?.is_none_or(|stored_receipt| stored_receipt.seen > receipt.seen)
+            && self.receipt(exchange)?.is_none_or(|stored_receipt| stored_receipt.seen_at > receipt.seen_at)
         {
             put_receipt(&mut ops, exchange, &receipt);
         }

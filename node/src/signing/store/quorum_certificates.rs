@@ -41,7 +41,7 @@ impl Store {
     pub async fn take_over(&self, bundles: &[QuorumCertificateBundle]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for bundle in bundles {
-            let (leaf, ClientCommand { verdict, nro, evidence }) = (bundle.leaf(), bundle.demand());
+            let (leaf, ClientCommand { verdict, nro, evidence }) = (bundle.leaf(), bundle.command());
             let key = round_key(&leaf.exchange, leaf.round);
             ops.put(BUNDLE_CERTIFICATES, &key, bundle.certificate().to_bytes());
             pending_mail_index::add(&mut ops, &leaf.exchange);

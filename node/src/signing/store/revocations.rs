@@ -17,7 +17,7 @@ impl Store {
         mut revocations: Vec<(Digest, Vec<u8>)>,
     ) -> Result<(), Error> {
         let (in_force, mut ops) = (ledger.tenure().revocations(), WriteOps::new());
-        revocations.retain(|(certificate, _)| in_force.durable(certificate).is_none());
+        revocations.retain(|(certificate, _)| in_force.synced_revocation(certificate).is_none());
         put_commands(
             &mut ops,
             revocations.iter().map(|(_, approved_revocation)| Command::Revoke(approved_revocation.clone())),
@@ -26,7 +26,7 @@ impl Store {
             self.writer.write(ops, Durability::Synced).await?;
         }
         for (certificate, approved_revocation) in revocations {
-            in_force.keep(certificate, approved_revocation.into());
+            in_force.mark_synced(certificate, approved_revocation.into());
         }
         Ok(())
     }
@@ -35,7 +35,7 @@ impl Store {
     /// on this server's list counts in a reconfiguration, however short a fork or a crash leaves the ledger.
     pub(crate) async fn copy_revocations_once(&self, ledger: &Ledger) -> Result<(), Error> {
         if self.database.get(META, REVOCATIONS_COPIED)?.is_some()
-            || self.last_chosen()? > ledger.last().max(self.truncated_until())
+            || self.last_voted_sequence()? > ledger.last().max(self.truncated_until())
         {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl Store {
             let parsed = ApprovedRevocation::parse(&approved_revocation)
                 .map_err(|error| Error::Damaged(error.to_string()))?;
             in_force.record(parsed.revocation().certificate, &approved_revocation, 0);
-            in_force.keep(parsed.revocation().certificate, approved_revocation.into());
+            in_force.mark_synced(parsed.revocation().certificate, approved_revocation.into());
         }
         if self.database.get(META, REVOCATIONS_COPIED)?.is_some() {
             in_force.mark_confirmations_synced();

@@ -500,7 +500,7 @@ impl Cluster {
             loop {
                 match self.collect_token(member, exchange).await {
                     Err(collect_signature_shares::Error::TooFew { .. }) => {
-                        self.members[0].round_trigger.stuck(*exchange)
+                        self.members[0].round_trigger.report_stuck(*exchange)
                     }
                     token => return token.unwrap(),
                 }

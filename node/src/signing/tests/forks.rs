@@ -140,8 +140,8 @@ async fn an_entry_with_an_unknown_predecessor_reveals_a_fork() {
         cluster.wait_for_checkpoint(0..4, 1).await;
         // At index 2 the others get a valid entry, and member 3 one that it cannot apply.
         let state = cluster.members[3].ledger.state();
-        let head = if skipped == 0 { Digest::of(b"another history") } else { state.head };
-        let unknown_state = LedgerState { head, sequence: state.sequence + skipped, ..state };
+        let head = if skipped == 0 { Digest::of(b"another history") } else { state.header_digest };
+        let unknown_state = LedgerState { header_digest: head, sequence: state.sequence + skipped, ..state };
         let command = cluster.world.command(2, Verdict::Released);
         let entry = cluster.world.entry(0, &unknown_state, after(10), &[command]);
         cluster.apply(&[3], 2, entry).await;
@@ -255,10 +255,13 @@ async fn the_data_of_a_truncated_fork_is_kept() {
         openings: Vec::new(),
         commands: Vec::new(),
     });
-    let number = store.number().unwrap();
+    let number = store.signature_counter().unwrap();
     // The member had recorded only the receipt's arrival, at a later time.
-    store.put_receipt(&exchange, &ReceiptArrivalRecord { seen: after(15), signed: None }).await.unwrap();
-    store.leave(&forked_entries).await.unwrap();
+    store
+        .put_receipt(&exchange, &ReceiptArrivalRecord { seen_at: after(15), nro_and_nrr: None })
+        .await
+        .unwrap();
+    store.save_forked_entries(&forked_entries).await.unwrap();
     store.count_left().await.unwrap();
     ledger.undo(0, Bytes::from_static(b"position")).await.unwrap();
     assert!(ledger.exchange(&exchange).unwrap().is_none());
@@ -271,7 +274,7 @@ async fn the_data_of_a_truncated_fork_is_kept() {
         cluster.apply(&[3], index, entry).await;
     }
     assert_eq!(ledger.exchange(&exchange).unwrap().unwrap().leaf.verdict, Verdict::Withdrawn);
-    assert_eq!(store.receipt(&exchange).unwrap().unwrap().seen, after(9));
+    assert_eq!(store.receipt(&exchange).unwrap().unwrap().seen_at, after(9));
     for (number, exchange, verdict) in [(1, exchange, Verdict::Released), (2, withdrawn, Verdict::Withdrawn)]
     {
         let evidence = witness.evidence(&exchange).unwrap();
@@ -282,18 +285,18 @@ async fn the_data_of_a_truncated_fork_is_kept() {
         certificate.check(&cluster.world.view).unwrap();
         assert_eq!(certificate.leaf().verdict, verdict);
     }
-    let forked_exchanges = store.all_left().unwrap();
+    let forked_exchanges = store.exchanges_with_saved_evidence().unwrap();
     assert!(
         forked_exchanges.len() == 2
             && forked_exchanges.contains(&exchange)
             && forked_exchanges.contains(&withdrawn),
         "{forked_exchanges:?}"
     );
-    assert_eq!(store.left(&exchange).unwrap(), [cluster.world.command(1, Verdict::Released)]);
+    assert_eq!(store.saved_evidence(&exchange).unwrap(), [cluster.world.command(1, Verdict::Released)]);
     assert_eq!(store.times_left().unwrap(), 1);
-    let signature_numbers = store.heard().unwrap();
+    let signature_numbers = store.counters_at_truncation().unwrap();
     assert!((0..3).all(|member| signature_numbers[&cluster.world.key(member)] >= 1), "{signature_numbers:?}");
-    assert!(store.number().unwrap() > number, "the signature counter continues");
+    assert!(store.signature_counter().unwrap() > number, "the signature counter continues");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -168,7 +168,7 @@ async fn votes_on_a_replaced_entry_permit_no_share() {
     node.commit(&world, invalid).await;
     let exchange = node.commit(&world, withdrawn).await.leaves[0].exchange;
     let standing = node.ledger.standing(&exchange).unwrap().unwrap();
-    assert_eq!((standing.sequence, standing.place), (2, 0));
+    assert_eq!((standing.sequence, standing.leaf_index), (2, 0));
     let share = node.witness.share(&standing);
     assert!(matches!(share, Err(Error::Refused(RefusalToSign::NotCertified))), "{share:?}");
     assert!(!node.witness.is_certified(&exchange).unwrap());
@@ -185,7 +185,7 @@ async fn stage(
 ) -> (store::StagedLedger, LedgerState) {
     let retention = world.view.parameters().retention;
     let mut staging = ledger.stage().await.unwrap();
-    let mut rebuild = LedgerRebuilder::toward(&other.state.to_bytes(), retention, after(20)).unwrap();
+    let mut rebuild = LedgerRebuilder::new(&other.state.to_bytes(), retention, after(20)).unwrap();
     for block in &other.blocks {
         staging.put_block(&rebuild.block(&block.to_bytes()).unwrap()).await.unwrap();
         for leaf in &block.leaves {
@@ -247,7 +247,7 @@ async fn a_snapshot_has_every_round_of_an_exchange() {
         Ok(())
     });
     read.unwrap();
-    let mut rebuild = LedgerRebuilder::toward(&state, retention, after(20)).unwrap();
+    let mut rebuild = LedgerRebuilder::new(&state, retention, after(20)).unwrap();
     let mut staging = to.stage().await.unwrap();
     for (is_block, bytes) in records {
         if is_block {
@@ -338,7 +338,10 @@ async fn a_statement_reports_a_certificate_of_a_lost_ledger() {
         openings: Vec::new(),
         commands: Vec::new(),
     };
-    with_store(folder.path(), &world, async |store| store.leave(&[forked_entry]).await.unwrap()).await;
+    with_store(folder.path(), &world, async |store| {
+        store.save_forked_entries(&[forked_entry]).await.unwrap()
+    })
+    .await;
 
     let node = Node::start(folder.path(), &world).await;
     let exchange = node.commit(&world, world.command(1, Verdict::Withdrawn)).await.leaves[0].exchange;
@@ -362,7 +365,7 @@ async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_sta
         let node = Node::start_signing(folder.path(), &world).await;
         let exchange = node.commit_receipt(&world, 1).await.leaves[0].exchange;
         let result = node.witness.statement(&exchange, round(2)).await;
-        let elsewhere = RefusalToSign::Elsewhere { round: VotingRound::FIRST };
+        let elsewhere = RefusalToSign::CertifiedBlockMissing { round: VotingRound::FIRST };
         assert!(matches!(&result, Err(Error::Refused(refusal)) if *refusal == elsewhere), "{result:?}");
         node.close().await;
     }

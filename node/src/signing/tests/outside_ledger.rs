@@ -18,7 +18,13 @@ impl Member {
             let records = block.leaves.iter().flat_map(|leaf| self.ledger.rounds(&leaf.exchange).unwrap());
             let (exchanges, openings, commands) = (records.collect(), Vec::new(), Vec::new());
             self.store
-                .leave(&[ForkedLogEntry { block, seen: after(10), exchanges, openings, commands }])
+                .save_forked_entries(&[ForkedLogEntry {
+                    block,
+                    seen: after(10),
+                    exchanges,
+                    openings,
+                    commands,
+                }])
                 .await
                 .unwrap();
         }
@@ -156,6 +162,6 @@ async fn revocations_count_after_a_truncation_but_not_a_loss() {
     assert_eq!([copied, truncated, lost].map(|member| member.witness.truncated_until()), [0, 3, 0]);
     assert_eq!([copied, truncated, lost].map(Member::has_all_revocations), [true, true, false]);
     for Member { ledger, .. } in [copied, truncated] {
-        assert_eq!(ledger.tenure().revocations().kept(), [Digest::of(certificate)]);
+        assert_eq!(ledger.tenure().revocations().synced_certificates(), [Digest::of(certificate)]);
     }
 }

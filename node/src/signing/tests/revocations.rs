@@ -11,7 +11,7 @@ async fn inherited_revocations_get_no_vote() {
     let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::start_signing(folder.path(), &world).await;
     let tenure = node.ledger.tenure();
-    tenure.begin(Timestamp::EPOCH);
+    tenure.set_boundary(Timestamp::EPOCH);
     let votes_for = async |number, verdict| {
         let block = node.commit(&world, world.command(number, verdict)).await;
         assert_eq!(block.leaves.len(), 1, "the ledger records it either way");
@@ -21,7 +21,7 @@ async fn inherited_revocations_get_no_vote() {
     tenure.revocations().set(RevocationList::new(), false);
     assert!(!votes_for(1, Verdict::Released).await, "the inherited revocations are still incomplete");
 
-    let revocation = DatedRevocation { since: after(1), approved: Default::default() };
+    let revocation = DatedRevocation { revoked_at: after(1), approved: Default::default() };
     tenure
         .revocations()
         .set([(Digest::of(&world.recipient.chain.certificates()[0]), revocation)].into(), true);
@@ -32,7 +32,7 @@ async fn inherited_revocations_get_no_vote() {
     assert!(refusal.to_string().contains("revoked certificate"), "{refusal}");
     let result = request_statement(&node.witness, &world.exchange(2), 2).await;
     assert!(
-        matches!(result, Err(Error::Refused(RefusalToSign::NothingYet))),
+        matches!(result, Err(Error::Refused(RefusalToSign::NoReasonToRetry))),
         "the member gives no statement before the expiry"
     );
     assert!(votes_for(3, Verdict::Withdrawn).await, "the sender's certificate is not revoked");

@@ -62,7 +62,7 @@ async fn after_the_retention_period_a_mail_expires_despite_its_receipt() {
             evidence_retention::RetentionTask::new(ledger.clone(), store.clone(), Span::from_millis(0));
         ledger.advance_retention_time(ledger.state().time);
         retention.drop_undecided(1).await.unwrap();
-        let arrival_only = ReceiptArrivalRecord { seen: after(990), signed: None };
+        let arrival_only = ReceiptArrivalRecord { seen_at: after(990), nro_and_nrr: None };
         assert_eq!(store.receipt(&exchange).unwrap(), Some(arrival_only));
     }
     cluster.commit(1, Verdict::Expired).await;
@@ -85,7 +85,7 @@ async fn after_the_retention_a_lack_of_shares_takes_no_token_away() {
     cluster.set_fault(Fault::Isolated, &[2, 3]);
     for member in &cluster.members[..2] {
         let result = request_statement(&member.witness, &exchange, 2).await;
-        assert!(matches!(result, Err(Error::Refused(RefusalToSign::NothingYet))), "{result:?}");
+        assert!(matches!(result, Err(Error::Refused(RefusalToSign::NoReasonToRetry))), "{result:?}");
     }
     cluster.set_fault(Fault::Isolated, &[]);
     assert_eq!(cluster.collect_token(0, &exchange).await.unwrap(), Verdict::Released);

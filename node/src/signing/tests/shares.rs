@@ -208,8 +208,9 @@ async fn incomplete_tallies_are_evicted_and_completed_on_demand() {
     }
     let last = cluster.members[0].ledger.state().sequence;
     // Tallies are evicted once all entries are loaded. There is one more while a tally is being examined.
-    let is_bounded = || (INCOMPLETE..=INCOMPLETE + 1).contains(&witness.uncertified());
-    until("the eviction of tallies down to the limit", || witness.is_held(last) && is_bounded()).await;
+    let is_bounded = || (INCOMPLETE..=INCOMPLETE + 1).contains(&witness.uncertified_leaf_count());
+    until("the eviction of tallies down to the limit", || witness.is_tally_loaded(last) && is_bounded())
+        .await;
 
     // Member 3 stays isolated, so every tally lacks its vote. The awaited one must be completed first.
     cluster.set_fault(Fault::Isolated, &[3]);
@@ -259,7 +260,10 @@ async fn a_frozen_member_gives_no_share() {
     let Member { witness, ledger, .. } = &cluster.members[0];
     witness.share_for(&exchange).unwrap();
     // Freeze the member without erasing its share, as happens if the share is a read-only credential.
-    ledger.tenure().reach(fairpost_witness::epoch::tenure::HandoverStage::Frozen);
+    ledger.tenure().advance_to(fairpost_witness::epoch::tenure::HandoverStage::Frozen);
     assert!(witness.share_for(&exchange).is_err());
-    assert!(witness.undecided(&exchange).unwrap().certificate.is_some(), "its closing has the certificate");
+    assert!(
+        witness.undecided_state(&exchange).unwrap().certificate.is_some(),
+        "its closing has the certificate"
+    );
 }

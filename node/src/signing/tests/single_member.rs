@@ -330,7 +330,7 @@ async fn a_leaf_is_certified_only_once_its_votes_are_on_disk() {
     let touched = actor.count_votes(quorum_votes(&world, &block)).unwrap();
     // A concurrent request for the exchange may load its entry too.
     let edition = node.ledger.edition();
-    actor.shared.engine(|engine| engine.load(edition, block.clone())).unwrap();
+    actor.shared.engine(|engine| engine.load_block(edition, block.clone())).unwrap();
     assert!(!node.witness.is_certified(&exchange).unwrap(), "nothing is on disk");
     let mut certified = Box::pin(node.witness.certified(&exchange));
     assert!(futures::poll!(certified.as_mut()).is_pending());
@@ -346,7 +346,7 @@ async fn awaited_rounds_are_listed_in_pages_newest_first() {
     let mut promised: Vec<(u64, usize, ExchangeId)> =
         (1..=100).map(|number| (number, 0, ExchangeId::new([number as u8; 32]))).collect();
     for ordered in &promised {
-        actor.shared.engine(|engine| engine.promise(*ordered));
+        actor.shared.engine(|engine| engine.add_open_promise(*ordered));
     }
     promised.reverse();
     let mut cursor = None;
@@ -358,9 +358,9 @@ async fn awaited_rounds_are_listed_in_pages_newest_first() {
     // Those that were decided meanwhile are left out.
     let exchange = node.commit_receipt(&world, 1).await.leaves[0].exchange;
     actor.vote(1, 1).await.unwrap();
-    actor.shared.engine(|engine| engine.promise((200, 0, exchange)));
+    actor.shared.engine(|engine| engine.add_open_promise((200, 0, exchange)));
     assert!(node.witness.contested(Duration::ZERO, |_| Duration::ZERO, None, 16, |_| true) == promised[..16]);
-    assert!(!actor.shared.engine(|engine| engine.promises((200, 0, exchange))));
+    assert!(!actor.shared.engine(|engine| engine.has_open_promise((200, 0, exchange))));
     node.close_idle(actor).await;
 }
 
@@ -409,7 +409,7 @@ async fn messages_of_another_cluster_view_or_log_are_logged_once() {
     let good = vote_for_all(&world, &block, 1, 1);
     let add = |from, vote: Vote| {
         let received = ReceivedVote { vote: world.sign(1, vote), ..good.clone() };
-        actor.shared.engine(|engine| engine.count(from, received)).unwrap()
+        actor.shared.engine(|engine| engine.count_vote(from, received)).unwrap()
     };
     let good_vote = *good.vote.payload();
     for vote in [Vote { epoch: 1, ..good_vote }, Vote { cluster: ClusterId::new([7; 32]), ..good_vote }] {

@@ -24,7 +24,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::ids::ExchangeId;
-use fairpost_witness::signing::engine::DisputedMailSortKey;
+use fairpost_witness::signing::engine::ContestedSortKey;
 
 const SLOT_COUNT: usize = 16;
 /// How long an attempt keeps its slot: longer than responsive members need.
@@ -38,7 +38,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 pub(super) struct RoundScheduler {
     retries: HashMap<ExchangeId, RetryState>,
     /// The last exchange that had its round-robin turn; `None` to start again from the newest.
-    round_robin_cursor: Option<DisputedMailSortKey>,
+    round_robin_cursor: Option<ContestedSortKey>,
 }
 
 struct RetryState {
@@ -58,11 +58,7 @@ impl RoundScheduler {
         &mut self,
         now: Instant,
         has_timed_out: impl Fn(&ExchangeId) -> bool,
-        contested: impl Fn(
-            Option<DisputedMailSortKey>,
-            usize,
-            &dyn Fn(&ExchangeId) -> bool,
-        ) -> Vec<DisputedMailSortKey>,
+        contested: impl Fn(Option<ContestedSortKey>, usize, &dyn Fn(&ExchangeId) -> bool) -> Vec<ContestedSortKey>,
         stuck: Vec<ExchangeId>,
     ) -> Vec<ExchangeId> {
         // Forget the backoff of an exchange whose retry is long overdue, which bounds the memory.
@@ -140,14 +136,14 @@ mod tests {
     /// A scheduler whose attempts all fail.
     struct Simulation {
         scheduler: RoundScheduler,
-        contested: BTreeSet<DisputedMailSortKey>,
+        contested: BTreeSet<ContestedSortKey>,
         attempt_time: Duration,
         /// The running attempts, with their end times.
         running: Vec<(Instant, ExchangeId)>,
         now: Instant,
     }
 
-    fn sort_key(sequence: u64, number: usize) -> DisputedMailSortKey {
+    fn sort_key(sequence: u64, number: usize) -> ContestedSortKey {
         let mut id = [0; 32];
         id[..8].copy_from_slice(&sequence.to_be_bytes());
         id[8..16].copy_from_slice(&number.to_be_bytes());
@@ -189,7 +185,7 @@ mod tests {
             due
         }
 
-        fn time_until_selected(&mut self, (_, _, exchange): DisputedMailSortKey) -> Duration {
+        fn time_until_selected(&mut self, (_, _, exchange): ContestedSortKey) -> Duration {
             let start = self.now;
             while !self.tick().contains(&exchange) {
                 assert!(self.now - start < Duration::from_secs(600), "the exchange is starved");

@@ -186,7 +186,7 @@ impl LinkedLog {
                 .map(RecordedMailOutcome::from),
             latest => latest,
         };
-        let Some(RecordedMailOutcome { sequence, place: leaf_index, .. }) = first_round else {
+        let Some(RecordedMailOutcome { sequence, leaf_index, .. }) = first_round else {
             return Ok(None);
         };
         let is_regular = self.skip_regular(sequence)? > sequence;

@@ -20,10 +20,10 @@ const TRUNCATE_BATCH_SIZE: u64 = 64;
 /// Whether entries beyond the end of the stored log extend it.
 #[derive(Clone, Copy, Debug)]
 pub enum AppendPolicy<'a> {
-    /// They do. The log comes from the ledger of this member of the epoch.
-    From(&'a str),
-    /// They do not. Only their verdicts are kept, because anybody can forge any number of entries, but no tokens.
-    No,
+    /// The log comes from the ledger of this member of the epoch.
+    ExtendFrom(&'a str),
+    /// Anybody can forge any number of entries, but no tokens.
+    KeepVerdictsOnly,
 }
 
 /// One write to one epoch.
@@ -48,7 +48,7 @@ impl PastEpochStore {
         entries: Vec<ArchivedLogEntry>,
     ) -> Result<bool, Error> {
         self.import(view, |import| {
-            if let (AppendPolicy::From(origin), None) = (append, &import.state.origin) {
+            if let (AppendPolicy::ExtendFrom(origin), None) = (append, &import.state.origin) {
                 import.state.origin = Some(origin.to_owned());
             }
             let mut is_same_log = true;
@@ -57,7 +57,7 @@ impl PastEpochStore {
                 archived_entry.entry.votes.retain(|ballot| ballot.vote.payload().epoch == view.epoch());
                 import.prepare(&mut archived_entry)?;
                 let is_next = archived_entry.entry.sequence == import.state.sequence + 1;
-                let foreign_entry = if is_next && matches!(append, AppendPolicy::From(_)) {
+                let foreign_entry = if is_next && matches!(append, AppendPolicy::ExtendFrom(_)) {
                     import.append(archived_entry)?
                 } else {
                     import.merge(archived_entry)?

@@ -193,7 +193,11 @@ impl Salvage {
     }
 
     fn put_entries(&self, entries: Vec<ArchivedLogEntry>) -> Result<(), Error> {
-        let append = self.former_state.origin.as_deref().map_or(AppendPolicy::No, AppendPolicy::From);
+        let append = self
+            .former_state
+            .origin
+            .as_deref()
+            .map_or(AppendPolicy::KeepVerdictsOnly, AppendPolicy::ExtendFrom);
         self.target.put_entries(&self.view, append, entries).map(drop)
     }
 

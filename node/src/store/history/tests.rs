@@ -7,7 +7,7 @@ use crate::store::damage;
 use crate::store::database::is_table;
 use crate::testing::{TestSigners, after};
 
-const OWN: AppendPolicy<'_> = AppendPolicy::From("n1");
+const OWN: AppendPolicy<'_> = AppendPolicy::ExtendFrom("n1");
 
 /// A log with an entry for each of these exchanges, and votes by `voters`.
 fn log(world: &TestSigners, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec<ArchivedLogEntry> {
@@ -167,7 +167,9 @@ fn an_uncertified_erasure_displaces_no_evidence() {
                     .put_records(view, vec![VerdictRecord { epoch: view.epoch(), ..false_erasure(&world) }])
                     .unwrap();
             } else {
-                history.put_entries(&world.view, AppendPolicy::No, log(&world, &[1], &[], true)).unwrap();
+                history
+                    .put_entries(&world.view, AppendPolicy::KeepVerdictsOnly, log(&world, &[1], &[], true))
+                    .unwrap();
             }
         }
         assert!(history.find(&trust, &world.exchange(1)).unwrap().unwrap().nro.is_some());
@@ -184,7 +186,9 @@ fn an_erasure_by_former_members_is_not_final() {
     let ends_import = || [0, 1].map(|previous| history.has_final_record(&exchange, previous, true).unwrap());
     history.put_records(&world.view, vec![forged.clone()]).unwrap();
     assert_eq!(ends_import(), [true, false]);
-    history.put_entries(&world.view, AppendPolicy::No, log(&world, &[1], &[0, 1, 2], true)).unwrap();
+    history
+        .put_entries(&world.view, AppendPolicy::KeepVerdictsOnly, log(&world, &[1], &[0, 1, 2], true))
+        .unwrap();
     history.put_records(&world.view, vec![forged]).unwrap();
     assert_eq!((ends_import(), counts(&history)), ([true, true], (1, 1, 1)));
 }
@@ -203,7 +207,7 @@ fn an_uncertified_token_completes_a_certified_leaf() {
 fn imports_strip_evidence_after_its_retention() {
     let world = TestSigners::new();
     let retention = world.view.parameters().retention;
-    for append in [OWN, AppendPolicy::No] {
+    for append in [OWN, AppendPolicy::KeepVerdictsOnly] {
         let directory = tempfile::tempdir().unwrap();
         let history = open(&directory);
         // A clock that was ahead is corrected.

@@ -79,7 +79,7 @@ impl LedgerReadView {
         sink(SnapshotRecord::State(&self.state.to_bytes()))?;
         let start = match receiver_position {
             Some(position) if self.begins_with(&position)? => position,
-            _ => LedgerPosition { sequence: 0, exchanges: 0, history: LedgerState::empty().history },
+            _ => LedgerPosition { sequence: 0, exchange_count: 0, history: LedgerState::empty().history },
         };
         if start.sequence > 0 {
             sink(SnapshotRecord::Held(&start.to_bytes()))?;
@@ -89,7 +89,8 @@ impl LedgerReadView {
         for row in database.range(BLOCKS, &first, Some(&end), ScanOrder::Ascending)? {
             let bytes = row?.1;
             let block = or_corrupt(database, AppliedEntryRecord::parse(&bytes))?;
-            let leaves_to_skip = if block.sequence == start.sequence { start.exchanges as usize } else { 0 };
+            let leaves_to_skip =
+                if block.sequence == start.sequence { start.exchange_count as usize } else { 0 };
             if block.sequence > start.sequence {
                 sink(SnapshotRecord::Block(&bytes))?;
             }

@@ -48,11 +48,11 @@ pub(in crate::store) fn state_at(database: &Database, sequence: u64) -> Result<L
     }
     let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };
     let missing_error = || corrupt(format!("ledger block {sequence} is missing"));
-    let AppliedEntryRecord { head, history, time, log_size, raised: raised_level, .. } =
+    let AppliedEntryRecord { header_digest, history, time, log_size, raised_level, .. } =
         block(database, sequence)?.ok_or_else(missing_error)?;
     let log = MerkleFrontier::at(&MerkleNodeStore(database), log_size)
         .map_err(|error| corrupt(error.to_string()))?;
-    Ok(LedgerState { sequence, head, history, time, log, raised: raised_level })
+    Ok(LedgerState { sequence, header_digest, history, time, log, raised_level })
 }
 
 /// The exchange's recorded outcome, if it is decided.
@@ -204,7 +204,7 @@ pub(super) fn stored_state(database: &Database) -> Result<LedgerState, Error> {
 pub(in crate::store) fn rebuild_progress(database: &Database) -> Result<Option<RebuildProgress>, Error> {
     let state = stored_state(database)?;
     let last_block = block(database, state.sequence)?;
-    Ok(last_block.map(|last| RebuildProgress::behind(state, &last)))
+    Ok(last_block.map(|last| RebuildProgress::after_block(state, &last)))
 }
 
 /// Checks that the stored state matches the last block. A snapshot's blocks are written first, and its state last.

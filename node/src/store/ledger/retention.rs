@@ -72,7 +72,7 @@ impl Ledger {
                 examined += 1;
                 let record = record_of_round(database, &leaf.exchange, leaf.round)?;
                 if let Some((exchange, column)) = record.filter(|(record, _)| record.dropped.is_none()) {
-                    put_record(&mut ops, database, column, &exchange.drop_bytes(now))?;
+                    put_record(&mut ops, database, column, &exchange.without_evidence(now))?;
                     progress.dropped += 1;
                 }
             }

@@ -226,7 +226,7 @@ pub(super) fn check_statement(
     if !rules::is_direct(round) {
         return Err(InvalidMessage::Content("a statement for a round of the log"));
     }
-    Ok(voting_round::holds(view, *exchange, round, statement)?)
+    Ok(voting_round::check_statement(view, *exchange, round, statement)?)
 }
 
 /// Returns the certificate with the evidence that its leaf names.

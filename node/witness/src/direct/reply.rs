@@ -26,7 +26,10 @@ pub struct PermittedReply {
 
 impl<F: DirectStorage> SigningEngine<F> {
     /// Reports that the batch is synced. Returns the replies, in the order of the calls.
-    pub fn direct_synced(&mut self, batch: DirectBatch<F::Error>) -> Vec<Result<PermittedReply, F::Error>> {
+    pub fn on_direct_batch_synced(
+        &mut self,
+        batch: DirectBatch<F::Error>,
+    ) -> Vec<Result<PermittedReply, F::Error>> {
         (self.is_writing, self.has_unsynced_ballots) = (false, false);
         batch.steps.into_iter().map(|step| self.reply(step?)).collect()
     }
@@ -36,7 +39,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         Step { call, write, status, remaining_time }: Step,
     ) -> Result<PermittedReply, F::Error> {
         if let Some((certificate, revocation)) = write.revocation {
-            self.stored_state.storage().revocations().keep(certificate, revocation.into());
+            self.stored_state.storage().revocations().mark_synced(certificate, revocation.into());
         }
         let exchange = &call.exchange;
         if let Some(reply) = self.stored_state.settled_reply(exchange)? {
@@ -54,13 +57,13 @@ impl<F: DirectStorage> SigningEngine<F> {
                 reply.receipt = ReceiptStatus::TooLate;
             }
             let older_mail = storage.tenure().awaiting_closings(nro);
-            if older_mail
-                .is_some_and(|(id, created)| storage.ownership(&id, created) == InheritedMailStatus::Earlier)
-            {
+            if older_mail.is_some_and(|(id, created)| {
+                storage.inherited_status(&id, created) == InheritedMailStatus::Earlier
+            }) {
                 reply.status = MemberStatus::EarlierEpoch;
             }
             // The epoch may have got its end since the vote was chosen, from a start that has missed the unsynced vote.
-            let is_in_bounds = stored_state.decides(nro)
+            let is_in_bounds = stored_state.decides_mail(nro)
                 || is_disabled!(storage, BoundsAfterSync | DirectBounds | DirectFreeze);
             if self.may_sign()
                 && is_in_bounds
@@ -78,7 +81,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         let certificate = stored_state.find_highest_certificate(exchange, &rounds, self.may_sign())?;
         let is_shareable =
             self.add_stored_progress(exchange, certificate.ok().flatten(), &mut reply.progress)?;
-        let share_permit = if is_shareable { self.release_any(exchange).ok() } else { None };
+        let share_permit = if is_shareable { self.release_share(exchange).ok() } else { None };
         Ok(PermittedReply { reply, share_permit })
     }
 
@@ -92,7 +95,7 @@ impl<F: DirectStorage> SigningEngine<F> {
     ) -> Result<bool, F::Error> {
         let (stored_state, storage) = (&self.stored_state, self.stored_state.storage());
         let (view, promised) =
-            (&stored_state.member.view, storage.signed(exchange, VotingRound::FIRST)?.promised);
+            (&stored_state.member.view, storage.prior_signatures(exchange, VotingRound::FIRST)?.promised);
         if let Some(round) = promised.filter(|round| is_direct(*round) && self.may_sign()) {
             progress.statements.extend(stored_state.own_statement(exchange, round)?);
         }
@@ -147,7 +150,7 @@ impl<F: DirectStorage> SignedMessageRebuilder<F> {
         };
         // Prefer the bundle: a member whose highest certificate has another verdict can store only a higher one.
         let ledger_certificate = record.certificate.and_then(|bytes| QuorumCertificate::parse(&bytes).ok());
-        let (command, certificate) = match self.handed_over(exchange)? {
+        let (command, certificate) = match self.bundle_record(exchange)? {
             Some((bundle, certificate))
                 if bundle.leaf.verdict == verdict && bundle.leaf.round > record.leaf.round =>
             {
@@ -181,8 +184,10 @@ impl<F: DirectStorage> SignedMessageRebuilder<F> {
         let Some(round) = storage.voted_round(exchange)?.filter(|round| is_direct(*round)) else {
             return Ok(None);
         };
-        let stored_vote =
-            storage.signed(exchange, round)?.voted.zip(storage.direct_vote_number(exchange, round)?);
+        let stored_vote = storage
+            .prior_signatures(exchange, round)?
+            .voted
+            .zip(storage.direct_vote_number(exchange, round)?);
         Ok(stored_vote.map(|(leaf_hash, number)| {
             let mut vote = rules::vote(&self.member.view, leaf_hash, number);
             if is_disabled!(storage, EmptyLog) {

@@ -54,10 +54,10 @@ pub fn may_state(
         return Err(RefusalToSign::WrongKindOfRound { round });
     }
     if let Some(promised) = prior_signatures.promised.filter(|promised| *promised >= round) {
-        return Err(RefusalToSign::Promised { promised, asked: round });
+        return Err(RefusalToSign::Promised { promised, requested: round });
     }
     safety_rules::may_report(certified_round, round)?;
-    if reasons.is_empty() { Err(RefusalToSign::NothingYet) } else { Ok(()) }
+    if reasons.is_empty() { Err(RefusalToSign::NoReasonToRetry) } else { Ok(()) }
 }
 
 /// The vote for the leaf with this hash. It names the empty log, which has only one root, so that no verifier takes it

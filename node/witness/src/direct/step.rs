@@ -16,11 +16,12 @@ use crate::signing::persistent_state::{ReceiptArrivalRecord, StoredPaxosPromise}
 use crate::signing::safety_rules::{self, MailFirstSeenTimes, ReasonsToRetryVoting};
 
 /// The steps for several calls. The server syncs their writes atomically, and then passes the batch to
-/// [`SigningEngine::direct_synced`]. Until then the engine hands out no other write, and does not vote or freeze.
+/// [`SigningEngine::on_direct_batch_synced`]. Until then the engine hands out no other write, and does not vote or
+/// freeze.
 #[must_use]
 pub struct DirectBatch<E> {
     pub(super) steps: Vec<Result<Step, E>>,
-    number: u64,
+    signature_counter: u64,
 }
 
 impl<E> DirectBatch<E> {
@@ -30,8 +31,8 @@ impl<E> DirectBatch<E> {
     }
 
     /// The signature counter to store with the writes.
-    pub const fn number(&self) -> u64 {
-        self.number
+    pub const fn signature_counter(&self) -> u64 {
+        self.signature_counter
     }
 }
 
@@ -57,7 +58,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         if self.is_writing || self.has_writes() {
             return Err(write_in_progress().into());
         }
-        let (mut number, mut exchanges) = (self.stored_state.storage().number()?, BTreeSet::new());
+        let (mut number, mut exchanges) = (self.stored_state.storage().signature_counter()?, BTreeSet::new());
         let mut steps = Vec::new();
         for call in calls {
             let mut step = if exchanges.insert(call.exchange) {
@@ -68,8 +69,8 @@ impl<F: DirectStorage> SigningEngine<F> {
             if let Ok(Step { write: DirectWrite { acknowledged, vote, statement, .. }, .. }) = &mut step {
                 let numbers = [
                     acknowledged.as_mut().map(|(_, number)| number),
-                    vote.as_mut().map(|vote| &mut vote.number),
-                    statement.as_mut().map(|(_, promise)| &mut promise.number),
+                    vote.as_mut().map(|vote| &mut vote.signature_number),
+                    statement.as_mut().map(|(_, promise)| &mut promise.signature_number),
                 ];
                 for signature_number in numbers.into_iter().flatten() {
                     number += 1;
@@ -80,7 +81,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         }
         self.is_writing = true;
         self.has_unsynced_ballots = !is_disabled!(self.stored_state.storage(), DirectFreeze);
-        Ok(DirectBatch { steps, number })
+        Ok(DirectBatch { steps, signature_counter: number })
     }
 
     fn step(&mut self, call: VerifiedCall, has_clock_alarm: bool) -> Result<Step, F::Error> {
@@ -93,7 +94,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         }
         let (exchange, revocations) = (step.call.exchange, self.stored_state.storage().revocations());
         if let Some((certificate, revocation)) = step.call.revocation.take()
-            && revocations.durable(&certificate).is_none()
+            && revocations.synced_revocation(&certificate).is_none()
         {
             revocations.record(certificate, &revocation, 0);
             step.write.revocation = Some((certificate, revocation));
@@ -108,7 +109,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         let (Some(nro), Some((created, expires))) = (step.call.nro(), step.call.dates) else {
             return Ok(step);
         };
-        if !self.stored_state.decides(nro) && !is_disabled!(self.stored_state.storage(), DirectBounds) {
+        if !self.stored_state.decides_mail(nro) && !is_disabled!(self.stored_state.storage(), DirectBounds) {
             return Ok(step);
         }
         let receipt = self.take_receipt(&mut step, expires)?;
@@ -142,7 +143,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         {
             write.acknowledgements = Some((leaf.round, call.acknowledgements.clone()));
         }
-        let prior_signatures = storage.signed(&leaf.exchange, leaf.round)?;
+        let prior_signatures = storage.prior_signatures(&leaf.exchange, leaf.round)?;
         if self.may_sign()
             && call.token.is_none_or(|(verdict, _)| verdict != leaf.verdict)
             && prior_signatures.acknowledged.is_none()
@@ -175,12 +176,18 @@ impl<F: DirectStorage> SigningEngine<F> {
         let shown_receipt = shown_evidence.into_iter().find(|command| command.verdict == Verdict::Released);
         let mut receipts =
             stored_receipt.into_iter().chain(shown_receipt.map(|command| (self.now.clock, command)));
-        let Some((seen, command)) = receipts.find(|(seen, _)| *seen < expires) else { return Ok(None) };
-        let record = ReceiptArrivalRecord { seen, signed: command.evidence.map(|nrr| (command.nro, nrr)) };
-        if storage.receipt(exchange)?.is_none_or(|stored_record| stored_record.signed != record.signed) {
+        let Some((seen_at, command)) = receipts.find(|(seen_at, _)| *seen_at < expires) else {
+            return Ok(None);
+        };
+        let record =
+            ReceiptArrivalRecord { seen_at, nro_and_nrr: command.evidence.map(|nrr| (command.nro, nrr)) };
+        if storage
+            .receipt(exchange)?
+            .is_none_or(|stored_record| stored_record.nro_and_nrr != record.nro_and_nrr)
+        {
             write.receipt = Some(record);
         }
-        Ok(Some(seen))
+        Ok(Some(seen_at))
     }
 
     fn choose_vote(
@@ -193,7 +200,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         let (member, storage) = (&self.stored_state.member, self.stored_state.storage());
         let is_proposer =
             rules::proposer(&leaf.exchange, leaf.round, member.view.quorum().n()) == member.index;
-        let prior_signatures = storage.signed(&leaf.exchange, leaf.round)?;
+        let prior_signatures = storage.prior_signatures(&leaf.exchange, leaf.round)?;
         let no_arrival_times = MailFirstSeenTimes { entry: None, receipt: None };
         let token_verdict = self.stored_state.any_token(&leaf.exchange)?.map(|(verdict, _)| verdict);
         let token_verdict = token_verdict.or(call.token.map(|(verdict, _)| verdict));
@@ -217,7 +224,7 @@ impl<F: DirectStorage> SigningEngine<F> {
             timers.keep_opening(leaf.round, opening);
         }
         if prior_signatures.voted.is_none() {
-            write.vote = Some(DirectVote { leaf: *leaf, number: 0, created });
+            write.vote = Some(DirectVote { leaf: *leaf, signature_number: 0, created });
             self.keep_evidence(write, &proposal.command())?;
         }
         Ok(())
@@ -227,11 +234,11 @@ impl<F: DirectStorage> SigningEngine<F> {
     /// voters have applied, because its token may exist.
     fn accepts_leaf(&self, proposal: &Proposal, expires: Timestamp) -> Result<bool, F::Error> {
         let (leaf, parameters) = (&proposal.leaf, self.stored_state.member.view.parameters());
-        let is_postdated = safety_rules::may_date(leaf, self.now.clock, parameters.skew).is_err()
+        let is_postdated = safety_rules::check_not_postdated(leaf, self.now.clock, parameters.skew).is_err()
             && !is_disabled!(self.stored_state.storage(), Postdating);
         let is_revoked = self.stored_state.relies_on_revoked(&proposal.command())?
             && !is_disabled!(self.stored_state.storage(), DirectRevocations);
-        let is_provable = safety_rules::may_prove(leaf, expires, parameters.grace).is_ok()
+        let is_provable = safety_rules::check_provable(leaf, expires, parameters.grace).is_ok()
             || is_disabled!(self.stored_state.storage(), LeafTime);
         let is_hasty_expiry =
             proposal.is_hasty_expiry && !is_disabled!(self.stored_state.storage(), HastyExpiry);
@@ -245,7 +252,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         expires: Timestamp,
     ) -> Result<(), F::Error> {
         let exchange = step.call.exchange;
-        let prior_signatures = self.stored_state.storage().signed(&exchange, VotingRound::FIRST)?;
+        let prior_signatures = self.stored_state.storage().prior_signatures(&exchange, VotingRound::FIRST)?;
         let (is_ready, due_round) = self.run_timers(step, prior_signatures.promised);
         let (stored_state, clock) = (&self.stored_state, self.now.clock);
         let (view, rounds) = (&stored_state.member.view, stored_state.storage().rounds(&exchange)?);
@@ -278,7 +285,8 @@ impl<F: DirectStorage> SigningEngine<F> {
         let nro = step.call.nro().unwrap_or_default().to_vec();
         let expiry = ClientCommand { verdict: Verdict::Expired, nro, evidence: None };
         self.keep_evidence(&mut step.write, answers.first().unwrap_or(&expiry))?;
-        step.write.statement = Some((round, StoredPaxosPromise { number: 0, certificate, receipt, clock }));
+        step.write.statement =
+            Some((round, StoredPaxosPromise { signature_number: 0, certificate, receipt, clock }));
         Ok(())
     }
 

@@ -29,7 +29,7 @@ pub trait DirectStorage: Storage {
 #[derive(Clone, Copy, Debug)]
 pub struct DirectVote {
     pub leaf: Leaf,
-    pub number: u64,
+    pub signature_number: u64,
     /// The mail's creation time, which raises [`Storage::latest_direct_creation`].
     pub created: Timestamp,
 }
@@ -48,11 +48,11 @@ pub struct DirectWrite {
     pub certificate: Option<QuorumCertificate>,
     /// [`Storage::acknowledgements`]: a quorum's, for this round.
     pub acknowledgements: Option<(VotingRound, Vec<Signed<QuorumCertificateAck>>)>,
-    /// [`Storage::acknowledged`]: this member's own, with its signature number.
+    /// [`Storage::acknowledged_leaf`]: this member's own, with its signature number.
     pub acknowledged: Option<(Leaf, u64)>,
-    /// [`Storage::signed`], [`Storage::voted_round`] and [`DirectStorage::direct_vote_number`].
+    /// [`Storage::prior_signatures`], [`Storage::voted_round`] and [`DirectStorage::direct_vote_number`].
     pub vote: Option<DirectVote>,
-    /// [`Storage::stated`], and the promise in [`Storage::signed`].
+    /// [`Storage::stored_promise`], and the promise in [`Storage::prior_signatures`].
     pub statement: Option<(VotingRound, StoredPaxosPromise)>,
     /// [`Storage::token`]. It is verified, and need not be synced.
     pub token: Option<(Verdict, Token)>,
@@ -82,12 +82,12 @@ impl DirectWrite {
     }
 
     /// Whether the next epoch must be told of this mail.
-    pub const fn is_listed(&self) -> bool {
+    pub const fn must_be_handed_over(&self) -> bool {
         self.needs_driver() || self.certificate.is_some() || self.receipt.is_some()
     }
 
     pub(super) const fn is_empty(&self) -> bool {
-        !self.is_listed()
+        !self.must_be_handed_over()
             && self.revocation.is_none()
             && self.evidence.is_empty()
             && self.acknowledgements.is_none()
@@ -105,7 +105,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     /// no statement for the log, and the leader owes nothing for the mail.
     pub fn has_left_log(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
         let storage = self.storage();
-        Ok(storage.signed(exchange, VotingRound::FIRST)?.promised.is_some_and(is_direct)
+        Ok(storage.prior_signatures(exchange, VotingRound::FIRST)?.promised.is_some_and(is_direct)
             || storage
                 .received_bundle(exchange)?
                 .is_some_and(|certificate| is_direct(certificate.leaf().round)))
@@ -120,10 +120,10 @@ impl<F: DirectStorage> SignedMessageRebuilder<F> {
     ) -> Result<Option<Vec<u8>>, F::Error> {
         let revocations = self.storage().revocations();
         let find_revoked = |command: &ClientCommand| {
-            revocations.forbid(command.verdict, &command.nro, command.evidence.as_deref())
+            revocations.find_revoked(command.verdict, &command.nro, command.evidence.as_deref())
         };
         let Some(certificate) = commands.into_iter().find_map(find_revoked) else { return Ok(None) };
-        let revocation = match revocations.durable(&certificate) {
+        let revocation = match revocations.synced_revocation(&certificate) {
             Some(revocation) => Some(revocation.to_vec()),
             None => self.storage().logged_revocation(&certificate)?,
         };

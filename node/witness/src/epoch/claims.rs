@@ -12,7 +12,7 @@ use fairpost_proto::ids::Timestamp;
 #[derive(Debug)]
 pub struct KeptMails<C> {
     /// All exchanges that were created up to this time.
-    pub since: Timestamp,
+    pub unknown_until: Timestamp,
     /// And those that at least `min_claimants` of these members claim.
     pub claims: Vec<C>,
     pub min_claimants: usize,
@@ -21,12 +21,16 @@ pub struct KeptMails<C> {
 impl<C> KeptMails<C> {
     /// Combines the old members' claims, each with the time after which it covers exchanges. `None` if there are fewer
     /// than `quorum`.
-    pub fn by(mut claims: Vec<(Timestamp, C)>, quorum: usize, boundary: Timestamp) -> Option<Self> {
-        claims.sort_by_key(|(since, _)| *since);
-        let (since, _) = *claims.get(quorum.checked_sub(1)?)?;
-        let covering = claims.into_iter().filter(|(other, _)| *other <= since);
+    pub fn from_claims(mut claims: Vec<(Timestamp, C)>, quorum: usize, boundary: Timestamp) -> Option<Self> {
+        claims.sort_by_key(|(unknown_until, _)| *unknown_until);
+        let (unknown_until, _) = *claims.get(quorum.checked_sub(1)?)?;
+        let covering = claims.into_iter().filter(|(other, _)| *other <= unknown_until);
         let claims: Vec<C> = covering.map(|(_, claims)| claims).collect();
         // A Byzantine member can report any time, which must not block the mails of later epochs.
-        Some(Self { since: since.min(boundary), min_claimants: claims.len() + 1 - quorum, claims })
+        Some(Self {
+            unknown_until: unknown_until.min(boundary),
+            min_claimants: claims.len() + 1 - quorum,
+            claims,
+        })
     }
 }

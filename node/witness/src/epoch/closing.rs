@@ -29,8 +29,8 @@ pub struct Closing {
     pub receipt_millis: Option<u64>,
     /// This and the following fields are those of [`PreviousEpochMailState`].
     pub voted_round: u32,
-    pub is_blocked: bool,
-    pub since_millis: u64,
+    pub forbids_verdict: bool,
+    pub unknown_until_millis: u64,
 }
 
 impl<F: Storage> SigningEngine<F> {
@@ -39,23 +39,23 @@ impl<F: Storage> SigningEngine<F> {
     pub fn freeze(&self) -> bool {
         let may_freeze = self.may_sign() && !self.has_unsynced_ballots;
         if may_freeze {
-            self.stored_state.storage().tenure().reach(HandoverStage::Frozen);
+            self.stored_state.storage().tenure().advance_to(HandoverStage::Frozen);
         }
         may_freeze
     }
 
     /// Whether this member may have signed more in this epoch than it remembers.
-    pub fn has_forgotten(&self) -> bool {
-        self.stored_state.has_forgotten(self.state())
+    pub fn may_have_lost_state(&self) -> bool {
+        self.stored_state.may_have_lost_state(self.state())
     }
 
     /// Whether this member gives closings, or will once it has frozen.
-    pub fn will_close(&self) -> bool {
+    pub fn gives_closings(&self) -> bool {
         let tenure = self.stored_state.storage().tenure();
-        let will_freeze = self.may_sign() && tenure.ends().is_some_and(|end| end.is_agreed);
+        let will_freeze = self.may_sign() && tenure.end_time().is_some_and(|end| end.is_agreed);
         // Only the share's file shows that the witness store is the one that has recorded all signatures.
         let lacks_share = matches!(self.state(), SigningState::NoShare | SigningState::Damaged { .. });
-        !self.has_forgotten() && !lacks_share && (will_freeze || tenure.is_freeze_synced())
+        !self.may_have_lost_state() && !lacks_share && (will_freeze || tenure.is_freeze_synced())
     }
 
     /// Builds this member's closing for an exchange. `record` is the best record of a verdict that it has, and
@@ -66,7 +66,7 @@ impl<F: Storage> SigningEngine<F> {
         record: Option<VerdictRecord>,
         inherited_state: Option<PreviousEpochMailState>,
     ) -> Result<Option<Closing>, F::Error> {
-        if !self.will_close() || !self.stored_state.storage().tenure().is_freeze_synced() {
+        if !self.gives_closings() || !self.stored_state.storage().tenure().is_freeze_synced() {
             return Ok(None);
         }
         let epoch = self.stored_state.member.view.epoch();
@@ -80,13 +80,13 @@ impl<F: Storage> SigningEngine<F> {
         // the token alone, the next epoch would stop looking for it.
         let Some(inherited_state) = inherited_state else { return Ok(None) };
         let UndecidedMailState { certificate, receipt, mut evidence } =
-            self.undecided(exchange, &self.stored_state.storage().rounds(exchange)?)?;
-        // A crash can cut the certified entry (whose location is `held`) off the ledger, and a stopped Raft group never
-        // applies it again. The next epoch asks only once, so the closing must not lack the evidence.
+            self.undecided_state(exchange, &self.stored_state.storage().rounds(exchange)?)?;
+        // A crash can cut the certified entry off the ledger, and a stopped Raft group never applies it again. The next
+        // epoch asks only once, so the closing must not lack the evidence.
         if let Some(certificate) = &certificate
             && find_leaf_evidence(certificate.leaf(), &evidence).is_none()
-            && let Some(location) = self.stored_state.storage().held(exchange)?
-            && location.sequence > self.stored_state.storage().last()
+            && let Some(location) = self.stored_state.storage().certificate_location(exchange)?
+            && location.sequence > self.stored_state.storage().last_applied()
         {
             let retention = self.stored_state.member.view.parameters().retention;
             if is_erasable(certificate.leaf().time, retention, self.now.clock) {
@@ -108,22 +108,22 @@ impl<F: Storage> SigningEngine<F> {
                 .stored_state
                 .storage()
                 .voted_round(exchange)?
-                .max(inherited_state.voted)
+                .max(inherited_state.voted_round)
                 .map_or(0, VotingRound::get),
-            is_blocked: inherited_state.is_blocked,
-            since_millis: inherited_state.since.millis(),
+            forbids_verdict: inherited_state.forbids_verdict,
+            unknown_until_millis: inherited_state.unknown_until.millis(),
         }))
     }
 
     /// The evidence for a certified leaf, if the Raft log still has the entry in which it was certified. The block that
-    /// was saved with the certificate (`left_block`) has that entry's Raft index.
+    /// was saved with the certificate has that entry's Raft index.
     fn evidence_in_raft_log(
         &self,
         leaf: &Leaf,
         location: &QuorumCertificateLocation,
     ) -> Result<Option<ClientCommand>, F::Error> {
         let storage = self.stored_state.storage();
-        let block = storage.left_block(location.sequence, &location.entry)?;
+        let block = storage.saved_block(location.sequence, &location.block_digest)?;
         let Some(entry) = block.and_then(|block| storage.entry(block.index)) else { return Ok(None) };
         let commands = entry.commands.into_iter().filter_map(|command| match command {
             Command::Party(command) => Some(command),
@@ -166,13 +166,14 @@ impl<F: Storage> SigningEngine<F> {
             .is_some_and(|record| is_final(evidence_rank(record), record.epoch, previous_epoch));
         let record = record.map(|record| record.to_bytes()).unwrap_or_default();
         // An unreadable record must not be reported as an undecided exchange.
-        if self.has_forgotten() || is_record_unreadable || !is_record_final && imported_state.is_none() {
+        if self.may_have_lost_state() || is_record_unreadable || !is_record_final && imported_state.is_none()
+        {
             return Ok(None);
         }
-        // `is_blocked` forbids a new verdict on the exchange, in case the requester rejects the record.
-        let is_blocked = !record.is_empty();
+        // Forbid a new verdict on the exchange, in case the requester rejects the record.
+        let forbids_verdict = !record.is_empty();
         let Some(imported_state) = imported_state else {
-            return Ok(Some(Closing { record, is_blocked, ..Default::default() }));
+            return Ok(Some(Closing { record, forbids_verdict, ..Default::default() }));
         };
         let evidence = self.stored_state.evidence(exchange)?.into_iter();
         Ok(Some(Closing {
@@ -186,10 +187,10 @@ impl<F: Storage> SigningEngine<F> {
                 .stored_state
                 .storage()
                 .receipt(exchange)?
-                .map(|receipt| receipt.seen.millis()),
-            voted_round: imported_state.voted.map_or(0, VotingRound::get),
-            is_blocked: is_blocked || imported_state.is_blocked,
-            since_millis: imported_state.since.millis(),
+                .map(|receipt| receipt.seen_at.millis()),
+            voted_round: imported_state.voted_round.map_or(0, VotingRound::get),
+            forbids_verdict: forbids_verdict || imported_state.forbids_verdict,
+            unknown_until_millis: imported_state.unknown_until.millis(),
         }))
     }
 }
@@ -197,9 +198,9 @@ impl<F: Storage> SigningEngine<F> {
 /// Which epoch decides an exchange that was created before this one. An argument is `None` if it is unknown or
 /// unreadable. `has_token` tells whether the history has the exchange's token.
 ///
-/// A mail created up to `since` may have a verdict of which no record survives, so this epoch leaves it alone. The
-/// exception is a mail with a quorum certificate, whose honest voters did know its past.
-pub fn status(
+/// A mail created up to `unknown_until` may have a verdict of which no record survives, so this epoch leaves it alone.
+/// The exception is a mail with a quorum certificate, whose honest voters did know its past.
+pub fn inherited_status(
     imported_state: Option<PreviousEpochMailState>,
     has_token: Option<bool>,
     created_at: Timestamp,
@@ -207,8 +208,8 @@ pub fn status(
     match (imported_state, has_token) {
         (_, Some(true)) => InheritedMailStatus::Earlier,
         (Some(imported_state), Some(false))
-            if imported_state.is_blocked
-                || created_at <= imported_state.since && imported_state.certificate.is_none() =>
+            if imported_state.forbids_verdict
+                || created_at <= imported_state.unknown_until && imported_state.certificate.is_none() =>
         {
             InheritedMailStatus::Earlier
         }

@@ -18,23 +18,23 @@ use fairpost_proto::vote::QuorumCertificate;
 use super::merge_mail_states::{combine, combine_imported, corroborate};
 use crate::epoch::closing::Closing;
 use crate::epoch::merge_mail_states::{MergedMailState, ReportedMailState};
-use crate::messages::EVIDENCE as MAX_EVIDENCE_ITEMS;
+use crate::messages::MAX_EVIDENCE_ITEMS;
 use crate::records::{TokenVerifier, assemble_proof, evidence_rank, find_leaf_evidence};
 use crate::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord};
 
 /// The members' closings for one exchange.
 #[derive(Clone, Default)]
-pub struct Answers {
+pub struct CollectedClosings {
     /// The closings, by member index.
-    pub all: BTreeMap<usize, Closing>,
+    pub by_member: BTreeMap<usize, Closing>,
     /// This member's own closing of the previous epoch.
     pub own: Option<Closing>,
-    /// Whether `all` are what members of this epoch have imported, and not the closings of a quorum.
+    /// Whether `by_member` has what members of this epoch have imported, and not the closings of a quorum.
     pub are_relayed: bool,
 }
 
 /// An exchange's state according to the closings.
-pub enum Finding {
+pub enum ImportedMailState {
     Decided(VerdictRecord),
     Undecided {
         inherited: PreviousEpochMailState,
@@ -43,11 +43,11 @@ pub enum Finding {
     },
 }
 
-impl Finding {
+impl ImportedMailState {
     /// Whether there is nothing to store, so that the exchange is treated like any that nobody has listed.
     pub const fn is_blank(&self) -> bool {
         let Self::Undecided { inherited, receipt: None, .. } = self else { return false };
-        !inherited.is_blocked && inherited.voted.is_none() && inherited.certificate.is_none()
+        !inherited.forbids_verdict && inherited.voted_round.is_none() && inherited.certificate.is_none()
     }
 }
 
@@ -58,8 +58,7 @@ pub struct Inconclusive(pub &'static str);
 pub struct ImportRules<'a> {
     /// Ends with this member's own view.
     pub trust: &'a Trust,
-    /// The previous epoch's view.
-    pub before: &'a View,
+    pub previous_view: &'a View,
     /// Whether this member belonged to the previous epoch too.
     pub was_member: bool,
     pub now: Timestamp,
@@ -69,13 +68,13 @@ pub struct ImportRules<'a> {
 impl ImportRules<'_> {
     /// Merges the members' closings into the exchange's state. A part that fails to verify is ignored, because its
     /// sender could as well have withheld it.
-    pub fn judge(
+    pub fn merge_closings(
         &self,
         exchange: ExchangeId,
-        Answers { all: closings_by_member, own: own_closing, are_relayed }: &Answers,
-    ) -> Result<Finding, Inconclusive> {
+        CollectedClosings { by_member: closings_by_member, own: own_closing, are_relayed }: &CollectedClosings,
+    ) -> Result<ImportedMailState, Inconclusive> {
         let required_count =
-            if *are_relayed { self.trust.view().quorum().f() + 1 } else { self.before.quorum().q() };
+            if *are_relayed { self.trust.view().quorum().f() + 1 } else { self.previous_view.quorum().q() };
         if closings_by_member.len() < required_count {
             return Err(Inconclusive("too few members have reported the state of a mail"));
         }
@@ -99,15 +98,19 @@ impl ImportRules<'_> {
                     .is_some_and(|view| record.verify_except_token(view, self.now).is_ok())
             };
             if let Some(best_record) = records.into_iter().find(is_valid) {
-                return Ok(Finding::Decided(best_record));
+                return Ok(ImportedMailState::Decided(best_record));
             }
             // After a disaster, a Byzantine member may be the only one with the token. Judge by the other closings, if
             // they are enough.
             let mut without_records = closings_by_member.clone();
             without_records.retain(|_, closing| closing.record.is_empty());
-            return self.judge(
+            return self.merge_closings(
                 exchange,
-                &Answers { all: without_records, own: own_closing.clone(), are_relayed: *are_relayed },
+                &CollectedClosings {
+                    by_member: without_records,
+                    own: own_closing.clone(),
+                    are_relayed: *are_relayed,
+                },
             );
         }
         let states = closings.iter().zip(&certificates).map(|(closing, certificate)| ReportedMailState {
@@ -115,21 +118,22 @@ impl ImportRules<'_> {
                 .as_ref()
                 .and_then(|certificate| Some((certificate.epoch()?, certificate.leaf().round))),
             receipt: closing.receipt_millis.and_then(Timestamp::from_millis),
-            is_blocked: closing.is_blocked,
-            since: Timestamp::from_millis(closing.since_millis).unwrap_or(Timestamp::MAX),
+            forbids_verdict: closing.forbids_verdict,
+            unknown_until: Timestamp::from_millis(closing.unknown_until_millis).unwrap_or(Timestamp::MAX),
         });
         let states: Vec<ReportedMailState> = states.collect();
-        let max_faults = if *are_relayed { self.trust.view() } else { self.before }.quorum().f();
+        let max_faults = if *are_relayed { self.trust.view() } else { self.previous_view }.quorum().f();
         let leaves: Vec<_> =
             certificates.iter().map(|certificate| certificate.as_ref().map(leaf_without_round)).collect();
-        let states = corroborate(&states, &leaves, self.before.epoch(), max_faults)
+        let states = corroborate(&states, &leaves, self.previous_view.epoch(), max_faults)
             .ok_or(Inconclusive("too few members agree on a mail's state in earlier epochs"))?;
         let merged_state = if *are_relayed {
             self.combine_relayed(exchange, states, &evidence)?
         } else {
             combine(&states, max_faults)
         };
-        let highest_certificate = merged_state.highest.and_then(|index| certificates.get(index)?.as_ref());
+        let highest_certificate =
+            merged_state.highest_certificate_index.and_then(|index| certificates.get(index)?.as_ref());
         let certificate = highest_certificate
             .map(|highest| self.provable_certificate(highest, &certificates, &evidence).clone());
         let own_receipt_at =
@@ -149,18 +153,18 @@ impl ImportRules<'_> {
             .or(presumed_round)
             .and_then(VotingRound::new);
         let inherited = PreviousEpochMailState {
-            since: merged_state.since,
-            is_blocked: merged_state.is_blocked,
-            voted: voted_round,
+            unknown_until: merged_state.unknown_until,
+            forbids_verdict: merged_state.forbids_verdict,
+            voted_round,
             certificate,
         };
         let commands = certified_command.into_iter().chain(receipt.map(|(_, command)| command.clone()));
-        Ok(Finding::Undecided {
-            evidence: commands.filter(|_| !inherited.is_blocked).collect(),
+        Ok(ImportedMailState::Undecided {
+            evidence: commands.filter(|_| !inherited.forbids_verdict).collect(),
             inherited,
             receipt: receipt.map(|(seen_at, command)| ReceiptArrivalRecord {
-                seen: seen_at,
-                signed: command.evidence.clone().map(|nrr| (command.nro.clone(), nrr)),
+                seen_at,
+                nro_and_nrr: command.evidence.clone().map(|nrr| (command.nro.clone(), nrr)),
             }),
         })
     }
@@ -193,7 +197,7 @@ impl ImportRules<'_> {
         certificates: &'c [Option<QuorumCertificate>],
         evidence: &[ClientCommand],
     ) -> &'c QuorumCertificate {
-        let predates_previous_epoch = highest.epoch() < Some(self.before.epoch());
+        let predates_previous_epoch = highest.epoch() < Some(self.previous_view.epoch());
         let Some(command) = find_leaf_evidence(highest.leaf(), evidence).filter(|_| predates_previous_epoch)
         else {
             return highest;
@@ -234,10 +238,10 @@ impl ImportRules<'_> {
         let mut records: Vec<_> =
             closings.iter().filter_map(|closing| VerdictRecord::parse(&closing.record).ok()).collect();
         // Without a quorum certificate a record's epoch is unproven, and even an honest member's record may name too
-        // late an epoch. Cap it at the previous one (`before`), or the record would never verify, and the hand-over
-        // would never end.
+        // late an epoch. Cap it at the previous one, or the record would never verify, and the hand-over would never
+        // end.
         for record in records.iter_mut().filter(|record| record.certificate.is_none()) {
-            record.epoch = record.epoch.min(self.before.epoch());
+            record.epoch = record.epoch.min(self.previous_view.epoch());
         }
         records.dedup();
         records.retain(|VerdictRecord { leaf, token, .. }| {

@@ -10,20 +10,20 @@ pub struct ReportedMailState {
     pub certified: Option<(u32, VotingRound)>,
     /// When it first saw a receipt.
     pub receipt: Option<Timestamp>,
-    /// Whether an earlier epoch has kept the exchange.
-    pub is_blocked: bool,
+    /// Whether the exchange stays with an earlier epoch, so that no later one may decide it.
+    pub forbids_verdict: bool,
     /// The member does not know the past of exchanges that were created up to this time.
-    pub since: Timestamp,
+    pub unknown_until: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MergedMailState {
     /// The index of the closing with the highest quorum certificate.
-    pub highest: Option<usize>,
+    pub highest_certificate_index: Option<usize>,
     /// This and the following fields are those of [`ReportedMailState`].
     pub receipt: Option<Timestamp>,
-    pub is_blocked: bool,
-    pub since: Timestamp,
+    pub forbids_verdict: bool,
+    pub unknown_until: Timestamp,
 }
 
 /// Removes the quorum certificates that former members' keys may have forged: those from before `previous_epoch`,
@@ -39,13 +39,14 @@ pub fn corroborate<L: PartialEq>(
     max_faults: usize,
 ) -> Option<Vec<ReportedMailState>> {
     let merged = combine(reports, max_faults);
-    // A member knows the exchange's past unless it reports a later `since` than the merged state and no certificate, or
-    // `is_blocked` when the merged state does not.
+    // A member knows the exchange's past unless it reports a later `unknown_until` than the merged state and no
+    // certificate, or `forbids_verdict` when the merged state does not.
     let knows_past = |report: &ReportedMailState| {
-        (report.since <= merged.since || report.certified.is_some())
-            && (merged.is_blocked || !report.is_blocked)
+        (report.unknown_until <= merged.unknown_until || report.certified.is_some())
+            && (merged.forbids_verdict || !report.forbids_verdict)
     };
-    // One honest member may forbid a verdict by `is_blocked` and another by `since`, while `merged` shows neither.
+    // One honest member may forbid a verdict by `forbids_verdict` and another by `unknown_until`, while `merged` shows
+    // neither.
     if reports.iter().filter(|report| knows_past(report)).count() <= max_faults {
         return None;
     }
@@ -73,10 +74,13 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
     let mut receipt_times: Vec<Timestamp> = closings.iter().filter_map(|closing| closing.receipt).collect();
     receipt_times.sort_unstable();
     MergedMailState {
-        highest: certificate_ranks.max().map(|(_, index)| index),
+        highest_certificate_index: certificate_ranks.max().map(|(_, index)| index),
         receipt: receipt_times.get(max_faults).copied(),
-        is_blocked: closings.iter().filter(|closing| closing.is_blocked).count() > max_faults,
-        since: since(closings.iter().map(|closing| closing.since).collect(), max_faults),
+        forbids_verdict: closings.iter().filter(|closing| closing.forbids_verdict).count() > max_faults,
+        unknown_until: unknown_until(
+            closings.iter().map(|closing| closing.unknown_until).collect(),
+            max_faults,
+        ),
     }
 }
 
@@ -84,7 +88,7 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
 /// unproven. One of those is honest, and has the quorum certificate of any token.
 pub fn combine_imported(imported: &[ReportedMailState], max_faults: usize) -> Option<MergedMailState> {
     let unproven_fields =
-        imported.iter().map(|state| (state.is_blocked, state.since, state.receipt.is_some()));
+        imported.iter().map(|state| (state.forbids_verdict, state.unknown_until, state.receipt.is_some()));
     agreed(&unproven_fields.collect::<Vec<_>>(), max_faults)?;
     // Another group may agree on a stricter state, and `corroborate` may have dropped a certificate because of that.
     Some(combine(imported, max_faults))
@@ -95,9 +99,9 @@ pub fn agreed<T: Copy + PartialEq>(reports: &[T], max_faults: usize) -> Option<T
     reports.iter().copied().find(|value| reports.iter().filter(|other| *other == value).count() > max_faults)
 }
 
-/// Merges the members' `since`: the latest creation time up to which more than `max_faults` of them do not know what
-/// earlier epochs have decided.
-pub fn since(mut times: Vec<Timestamp>, max_faults: usize) -> Timestamp {
+/// Merges the members' `unknown_until`: the latest creation time up to which more than `max_faults` of them do not know
+/// what earlier epochs have decided.
+pub fn unknown_until(mut times: Vec<Timestamp>, max_faults: usize) -> Timestamp {
     times.sort_unstable();
     times.iter().rev().nth(max_faults).copied().unwrap_or(Timestamp::MAX)
 }
@@ -107,28 +111,50 @@ mod tests {
     use super::*;
     use crate::testing::after;
 
-    const EMPTY: ReportedMailState =
-        ReportedMailState { certified: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH };
+    const EMPTY: ReportedMailState = ReportedMailState {
+        certified: None,
+        receipt: None,
+        forbids_verdict: false,
+        unknown_until: Timestamp::EPOCH,
+    };
 
     #[test]
     fn one_member_blocks_and_backdates_nothing() {
-        let byzantine =
-            ReportedMailState { receipt: Some(after(1)), is_blocked: true, since: after(99), ..EMPTY };
+        let byzantine = ReportedMailState {
+            receipt: Some(after(1)),
+            forbids_verdict: true,
+            unknown_until: after(99),
+            ..EMPTY
+        };
         let merged = combine(&[EMPTY, byzantine, EMPTY], 1);
         assert_eq!(
             merged,
-            MergedMailState { highest: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH }
+            MergedMailState {
+                highest_certificate_index: None,
+                receipt: None,
+                forbids_verdict: false,
+                unknown_until: Timestamp::EPOCH
+            }
         );
-        let honest =
-            ReportedMailState { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
+        let honest = ReportedMailState {
+            receipt: Some(after(5)),
+            forbids_verdict: true,
+            unknown_until: after(7),
+            ..EMPTY
+        };
         let merged = combine(&[honest, byzantine, EMPTY], 1);
-        assert_eq!((merged.receipt, merged.is_blocked, merged.since), (Some(after(5)), true, after(7)));
+        assert_eq!(
+            (merged.receipt, merged.forbids_verdict, merged.unknown_until),
+            (Some(after(5)), true, after(7))
+        );
     }
 
     #[test]
     fn an_import_needs_an_honest_member_that_knows_the_past() {
-        let (blocked, unaware) =
-            (ReportedMailState { is_blocked: true, ..EMPTY }, ReportedMailState { since: after(7), ..EMPTY });
+        let (blocked, unaware) = (
+            ReportedMailState { forbids_verdict: true, ..EMPTY },
+            ReportedMailState { unknown_until: after(7), ..EMPTY },
+        );
         let suffice = |reports: &[_]| corroborate(reports, &[None::<()>; 4], 1, 1).is_some();
         assert!(!suffice(&[blocked, unaware, EMPTY]));
         assert!(suffice(&[blocked, EMPTY, EMPTY]) && suffice(&[unaware, EMPTY, EMPTY]));
@@ -141,8 +167,8 @@ mod tests {
     fn imported_states_count_only_when_they_agree() {
         for other in [
             ReportedMailState { receipt: Some(after(1)), ..EMPTY },
-            ReportedMailState { is_blocked: true, ..EMPTY },
-            ReportedMailState { since: after(1), ..EMPTY },
+            ReportedMailState { forbids_verdict: true, ..EMPTY },
+            ReportedMailState { unknown_until: after(1), ..EMPTY },
         ] {
             assert_eq!(combine_imported(&[EMPTY, other], 1), None);
             for honest in [EMPTY, other] {
@@ -153,9 +179,10 @@ mod tests {
 
     #[test]
     fn of_two_agreeing_groups_the_stricter_one_counts() {
-        for strict in
-            [ReportedMailState { is_blocked: true, ..EMPTY }, ReportedMailState { since: after(1), ..EMPTY }]
-        {
+        for strict in [
+            ReportedMailState { forbids_verdict: true, ..EMPTY },
+            ReportedMailState { unknown_until: after(1), ..EMPTY },
+        ] {
             assert_eq!(combine_imported(&[EMPTY, EMPTY, strict, strict], 1), Some(combine(&[strict; 3], 1)));
         }
     }
@@ -166,18 +193,19 @@ mod tests {
         let keeps_certificate = |reports: &[ReportedMailState], previous_epoch| {
             let leaves: Vec<_> = reports.iter().map(|report| report.certified).collect();
             corroborate(reports, &leaves, previous_epoch, 1)
-                .map(|corroborated| combine(&corroborated, 1).highest.is_some())
+                .map(|corroborated| combine(&corroborated, 1).highest_certificate_index.is_some())
         };
         assert_eq!(keeps_certificate(&[old, EMPTY, EMPTY], 0), Some(true));
         assert_eq!(keeps_certificate(&[old, EMPTY, EMPTY], 1), Some(false));
         assert_eq!(keeps_certificate(&[old, old, EMPTY], 1), Some(true));
         assert_eq!(keeps_certificate(&[old, EMPTY], 1), None);
-        for unaware in
-            [ReportedMailState { since: after(1), ..EMPTY }, ReportedMailState { is_blocked: true, ..EMPTY }]
-        {
+        for unaware in [
+            ReportedMailState { unknown_until: after(1), ..EMPTY },
+            ReportedMailState { forbids_verdict: true, ..EMPTY },
+        ] {
             assert_eq!(keeps_certificate(&[old, unaware, EMPTY], 1), None);
             let holder = ReportedMailState { certified: old.certified, ..unaware };
-            assert_eq!(keeps_certificate(&[old, holder, EMPTY, EMPTY], 1), Some(!holder.is_blocked));
+            assert_eq!(keeps_certificate(&[old, holder, EMPTY, EMPTY], 1), Some(!holder.forbids_verdict));
             assert_eq!(
                 keeps_certificate(&[old, unaware, unaware], 1),
                 Some(false),
@@ -192,7 +220,7 @@ mod tests {
             certified: Some((epoch, VotingRound::new(round).unwrap())),
             ..EMPTY
         };
-        assert_eq!(combine(&[certified(0, 5), certified(1, 1), EMPTY], 1).highest, Some(1));
-        assert_eq!(combine(&[certified(1, 2), certified(1, 1), EMPTY], 1).highest, Some(0));
+        assert_eq!(combine(&[certified(0, 5), certified(1, 1), EMPTY], 1).highest_certificate_index, Some(1));
+        assert_eq!(combine(&[certified(1, 2), certified(1, 1), EMPTY], 1).highest_certificate_index, Some(0));
     }
 }

@@ -37,7 +37,7 @@ pub enum Error<D, W> {
     #[error("{problem}")]
     Malformed { field: &'static str, problem: String },
     #[error("this server has not signed a new cluster configuration")]
-    Nothing,
+    NoStoredChoice,
     #[error(transparent)]
     Change(#[from] config_change::Error),
     #[error("no operator has requested this new cluster configuration")]
@@ -52,15 +52,15 @@ pub enum Error<D, W> {
     Shares(#[from] NewSharesError),
     #[error(
         "the new cluster configuration would take effect at {found}, but by this server's clock that time must be \
-         between {from} and {until}"
+         between {earliest} and {latest}"
     )]
-    Start { found: Timestamp, from: Timestamp, until: Timestamp },
+    Start { found: Timestamp, earliest: Timestamp, latest: Timestamp },
     #[error(
         "this server may have voted on a mail that is dated {0}, so the next epoch cannot start before then"
     )]
     LaterMail(Timestamp),
     #[error(transparent)]
-    Files(D),
+    Store(D),
     #[error(transparent)]
     Witness(W),
 }
@@ -69,29 +69,28 @@ pub enum Error<D, W> {
 #[derive(Clone)]
 pub struct SignedNextConfig {
     pub view: View,
-    /// The start time.
-    pub from: Timestamp,
+    pub starts_at: Timestamp,
 }
 
 /// A view with the cluster's threshold signature, and its start time.
 #[derive(Clone)]
 pub struct ClusterSignedConfig {
     pub trust: Trust,
-    /// The proof of the start time: a quorum's signatures, or, after a disaster recovery, the approved reconfiguration.
-    pub starts: Vec<u8>,
-    /// The start time. After a disaster recovery, a member postpones it to its own [`start_after_loss`].
-    pub from: Timestamp,
+    /// A quorum's signatures, or, after a disaster recovery, the approved reconfiguration.
+    pub start_proof: Vec<u8>,
+    /// After a disaster recovery, a member postpones this to its own [`start_after_loss`].
+    pub starts_at: Timestamp,
 }
 
 impl ClusterSignedConfig {
-    /// Pairs the newest view of `trust` with the start time that `starts` proves.
+    /// Pairs the newest view of `trust` with the start time that `start_proof` proves.
     ///
     /// # Errors
     ///
-    /// If the view has no predecessor, or `starts` does not verify.
-    pub fn new(trust: Trust, starts: Vec<u8>) -> Result<Self, epoch::Error> {
-        let from = epoch::begins(&trust, &starts)?;
-        Ok(Self { trust, starts, from })
+    /// If the view has no predecessor, or `start_proof` does not verify.
+    pub fn new(trust: Trust, start_proof: Vec<u8>) -> Result<Self, epoch::Error> {
+        let starts_at = epoch::begins(&trust, &start_proof)?;
+        Ok(Self { trust, start_proof, starts_at })
     }
 
     /// Whether this view ends the newest epoch of `own_trust`, whose members then freeze and erase their key shares.
@@ -100,8 +99,8 @@ impl ClusterSignedConfig {
     }
 
     /// The latest time at which an exchange of the previous epoch can expire.
-    pub fn last_deadline_before(&self) -> Timestamp {
-        epoch::last_deadline(self.trust.view(), self.from)
+    pub fn previous_epoch_last_deadline(&self) -> Timestamp {
+        epoch::last_deadline(self.trust.view(), self.starts_at)
     }
 
     /// Whether the previous epoch hands over by state transfer (closings), which it does unless its servers are lost.
@@ -111,7 +110,7 @@ impl ClusterSignedConfig {
 
     /// Whether this epoch results from a disaster recovery, in which the previous epoch's servers were lost.
     pub fn is_after_loss(&self) -> bool {
-        epoch::is_after_loss(&self.starts)
+        epoch::is_after_loss(&self.start_proof)
     }
 }
 
@@ -156,21 +155,20 @@ type Failure<D, F> = Error<<D as NextViewStore>::Error, <F as Storage>::Error>;
 /// Decides which next view this member signs, and with which start.
 pub struct NextViewRules<'a, D, F> {
     pub trust: &'a Trust,
-    pub files: &'a D,
-    /// Rebuilds the messages that this member has signed, and gives access to its identity and stored state.
-    pub past: &'a SignedMessageRebuilder<F>,
+    pub store: &'a D,
+    pub stored_state: &'a SignedMessageRebuilder<F>,
     pub clock: &'a dyn Fn() -> Timestamp,
 }
 
 impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
     /// The permit to sign the next view that this server has already chosen, if any. Its start time is `start` if the
     /// server may sign that, and otherwise the stored one.
-    pub fn chosen(
+    pub fn permit_stored_choice(
         &self,
         start: Option<Timestamp>,
     ) -> Result<Option<Permit<SignedNextConfig>>, Failure<D, F>> {
-        let _guard = self.past.storage().tenure().next_view_lock.lock();
-        let stored_choice = self.files.successor().map_err(Error::Files)?;
+        let _guard = self.stored_state.storage().tenure().next_view_lock.lock();
+        let stored_choice = self.store.successor().map_err(Error::Store)?;
         stored_choice.map(|stored_choice| self.move_start(stored_choice, start).map(Permit::new)).transpose()
     }
 
@@ -190,14 +188,14 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         start: Timestamp,
         requester: Requester<'_>,
     ) -> Result<Permit<SignedNextConfig>, Failure<D, F>> {
-        let (trust, tenure) = (self.trust, self.past.storage().tenure());
+        let (trust, tenure) = (self.trust, self.stored_state.storage().tenure());
         let _guard = tenure.next_view_lock.lock();
-        if let Some(stored_choice) = self.files.successor().map_err(Error::Files)? {
+        if let Some(stored_choice) = self.store.successor().map_err(Error::Store)? {
             return self.move_start(stored_choice, Some(start)).map(Permit::new);
         }
         let change = proposal.change.agreed(trust)?;
-        let is_reinstated = self.files.is_reinstated(change.digest()).map_err(Error::Files)?;
-        if !is_reinstated && self.files.is_cancelled(change.digest()).map_err(Error::Files)? {
+        let is_reinstated = self.store.is_reinstated(change.digest()).map_err(Error::Store)?;
+        if !is_reinstated && self.store.is_cancelled(change.digest()).map_err(Error::Store)? {
             return Err(Error::Cancelled);
         }
         // A reinstated change never expires, so check it as of its last valid second.
@@ -230,7 +228,8 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         }
         let window = self.start_window();
         let latest_start = (self.clock)().plus(MAX_START_DELAY);
-        let start_out_of_range = Error::Start { found: start, from: window.earliest, until: latest_start };
+        let start_out_of_range =
+            Error::Start { found: start, earliest: window.earliest, latest: latest_start };
         if start > latest_start {
             return Err(start_out_of_range);
         }
@@ -241,23 +240,23 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
                 .map_err(Error::Witness)?
                 .map_or(start_out_of_range, Error::LaterMail));
         }
-        let next_config = SignedNextConfig { view: view.clone(), from: start };
-        if let Err(error) = self.files.put_successor(&next_config) {
+        let next_config = SignedNextConfig { view: view.clone(), starts_at: start };
+        if let Err(error) = self.store.put_successor(&next_config) {
             // A failed write may still have created the file, which then binds this server. So lift the epoch's end
             // only if the file is certainly absent.
-            if let Ok(None) = self.files.successor() {
+            if let Ok(None) = self.store.successor() {
                 tenure.cancel_end();
             }
-            return Err(Error::Files(error));
+            return Err(Error::Store(error));
         }
         Ok(Permit::new(next_config))
     }
 
     /// The date of a stored mail or boundary that lies so far ahead that the next epoch cannot start soon. Only a wrong
     /// clock causes one.
-    pub fn not_before(&self) -> Result<Option<Timestamp>, Failure<D, F>> {
+    pub fn blocking_future_date(&self) -> Result<Option<Timestamp>, Failure<D, F>> {
         let boundary = self
-            .past
+            .stored_state
             .storage()
             .tenure()
             .boundary()
@@ -265,8 +264,8 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         Ok(self.latest_mail_after(self.start_window().earliest).map_err(Error::Witness)?.max(boundary))
     }
 
-    /// Returns the stored choice of the next view, with its start time (`from`) moved to `start` if this server may
-    /// sign that too.
+    /// Returns the stored choice of the next view, with its start time moved to `start` if this server may sign that
+    /// too.
     ///
     /// With a fixed start, a reconfiguration would hang if the quorum needed a member that had voted on a later mail.
     fn move_start(
@@ -276,23 +275,29 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
     ) -> Result<SignedNextConfig, Failure<D, F>> {
         let window = self.start_window();
         // Versions before 0.4.0 may have stored a start at or before the boundary, which must not be signed again.
-        let replacement_start = (!self.is_after_boundary(stored_choice.from)).then_some(window.proposal);
+        let replacement_start = (!self.is_after_boundary(stored_choice.starts_at)).then_some(window.proposal);
         let Some(start) = start.filter(|start| window.contains(*start)).or(replacement_start) else {
             return Ok(stored_choice);
         };
-        let moved_choice = SignedNextConfig { view: stored_choice.view, from: start };
+        let moved_choice = SignedNextConfig { view: stored_choice.view, starts_at: start };
         // The stored promise to vote on no mail after the start also covers any later start. An earlier start is a new
-        // promise: make it the tenure's end (`with`), check it against this server's votes, and store it.
-        if start < stored_choice.from {
-            if self.past.storage().tenure().ends().is_some_and(|end| end.is_agreed) {
-                return Ok(SignedNextConfig { from: stored_choice.from, ..moved_choice });
+        // promise: make it the tenure's end, check it against this server's votes, and store it.
+        if start < stored_choice.starts_at {
+            if self.stored_state.storage().tenure().end_time().is_some_and(|end| end.is_agreed) {
+                return Ok(SignedNextConfig { starts_at: stored_choice.starts_at, ..moved_choice });
             }
-            self.past.storage().tenure().end(EpochEndTime { with: start, is_agreed: false });
+            self.stored_state
+                .storage()
+                .tenure()
+                .set_end(EpochEndTime { last_creation_time: start, is_agreed: false });
             if self.has_voted_since(start).map_err(Error::Witness)? {
-                self.past.storage().tenure().end(EpochEndTime { with: stored_choice.from, is_agreed: false });
-                return Ok(SignedNextConfig { from: stored_choice.from, ..moved_choice });
+                self.stored_state
+                    .storage()
+                    .tenure()
+                    .set_end(EpochEndTime { last_creation_time: stored_choice.starts_at, is_agreed: false });
+                return Ok(SignedNextConfig { starts_at: stored_choice.starts_at, ..moved_choice });
             }
-            self.files.put_successor(&moved_choice).map_err(Error::Files)?;
+            self.store.put_successor(&moved_choice).map_err(Error::Store)?;
         }
         Ok(moved_choice)
     }
@@ -309,16 +314,16 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         StartWindow::new(
             (self.clock)(),
             self.trust.view().parameters().skew,
-            self.past.storage().tenure().boundary(),
+            self.stored_state.storage().tenure().boundary(),
         )
     }
 
     fn is_after_boundary(&self, start: Timestamp) -> bool {
-        self.past.storage().tenure().boundary().is_none_or(|boundary| start > boundary)
+        self.stored_state.storage().tenure().boundary().is_none_or(|boundary| start > boundary)
     }
 
     fn latest_mail_after(&self, start: Timestamp) -> Result<Option<Timestamp>, F::Error> {
-        self.past.latest_creation(start, self.trust.view().parameters().skew)
+        self.stored_state.latest_creation(start, self.trust.view().parameters().skew)
     }
 
     /// Whether this server may have voted on a mail that was created after `start`.
@@ -330,17 +335,17 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         if is_in_time(start, (self.clock)(), skew) {
             return Ok(self.latest_mail_after(start)?.is_some());
         }
-        self.past.has_any_since(start, skew)
+        self.stored_state.may_have_voted_since(start, skew)
     }
 
-    /// Stops this server from voting for mails created after `start`, by making that its tenure's end (`with`). Returns
+    /// Stops this server from voting for mails created after `start`, by making that its tenure's end. Returns
     /// `false` if it may already have voted for such a mail.
     fn stop_voting(&self, start: Timestamp) -> Result<bool, F::Error> {
-        let tenure = self.past.storage().tenure();
+        let tenure = self.stored_state.storage().tenure();
         if self.has_voted_since(start)? {
             return Ok(false);
         }
-        tenure.end(EpochEndTime { with: start, is_agreed: false });
+        tenure.set_end(EpochEndTime { last_creation_time: start, is_agreed: false });
         // Check again: a vote may have raced with setting the end, and its mail is in the ledger by now.
         let has_voted = self.has_voted_since(start)?;
         if has_voted {
@@ -353,13 +358,13 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
 impl Permit<SignedNextConfig> {
     /// The permit for the promise to decide nothing that is created after the start.
     pub fn start(&self) -> Permit<EpochStart> {
-        Permit::new(EpochStart::new(&self.subject().view, self.subject().from))
+        Permit::new(EpochStart::new(&self.subject().view, self.subject().starts_at))
     }
 }
 
 impl<F: Storage> SigningEngine<F> {
     /// The permit for this member's share of the next view's token.
-    pub fn release_view(&self, next: &Permit<SignedNextConfig>) -> Result<Permit<Message>, F::Error> {
+    pub fn release_view_share(&self, next: &Permit<SignedNextConfig>) -> Result<Permit<Message>, F::Error> {
         self.check_may_sign()?;
         Ok(Permit::new(next.subject().view.message()))
     }

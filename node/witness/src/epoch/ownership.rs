@@ -2,7 +2,7 @@
 
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 
-use super::tenure::created as creation_time;
+use super::tenure::creation_time;
 use crate::epoch::tenure::InheritedMailStatus;
 use crate::signing::engine::{SignedMessageRebuilder, Storage};
 
@@ -12,16 +12,16 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         // Without bounds the NRO does not matter, which saves a read.
         let record =
             if self.storage().tenure().is_bounded() { self.storage().exchange(exchange)? } else { None };
-        Ok(self.decides(&record.map(|record| record.nro).unwrap_or_default()))
+        Ok(self.decides_mail(&record.map(|record| record.nro).unwrap_or_default()))
     }
 
     /// Whether the members of this epoch decide the exchange of this NRO, which need not be in the ledger.
-    pub(crate) fn decides(&self, nro: &[u8]) -> bool {
+    pub(crate) fn decides_mail(&self, nro: &[u8]) -> bool {
         let (storage, tenure) = (self.storage(), self.storage().tenure());
         // A member decides nothing if it may have lost state of this epoch, or still awaits the inherited revocations.
-        !tenure.is_forgotten()
+        !tenure.may_have_lost_state()
             && storage.revocations().is_complete()
-            && tenure.votes_for(nro, |id, created| storage.ownership(id, created))
+            && tenure.votes_for(nro, |id, created| storage.inherited_status(id, created))
     }
 
     /// Whether this exchange is known to belong permanently to an earlier epoch.
@@ -32,19 +32,19 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         }
         let Some(record) = storage.exchange(exchange)? else { return Ok(false) };
         let status =
-            tenure.awaiting_closings(&record.nro).map(|(id, created)| storage.ownership(&id, created));
+            tenure.awaiting_closings(&record.nro).map(|(id, created)| storage.inherited_status(&id, created));
         Ok(status == Some(InheritedMailStatus::Earlier))
     }
 
     /// Whether an earlier epoch has certified a verdict for this exchange, and passed it on without a token.
     pub fn has_inherited_certificate(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
-        Ok(self.storage().inherited(exchange)?.is_some_and(|inherited| inherited.certificate.is_some()))
+        Ok(self.storage().inherited_state(exchange)?.is_some_and(|inherited| inherited.certificate.is_some()))
     }
 
     /// Whether this member may have voted on an exchange that was created after `time`.
-    pub fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, F::Error> {
+    pub fn may_have_voted_since(&self, time: Timestamp, skew: Span) -> Result<bool, F::Error> {
         // Ballots of versions before 0.5.0 have no time, so only the ledger can date them.
-        Ok(self.storage().last() < self.storage().last_chosen()?
+        Ok(self.storage().last_applied() < self.storage().last_voted_sequence()?
             || self.latest_creation(time, skew)?.is_some())
     }
 
@@ -52,9 +52,8 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     /// needs no clock: an exchange's creation time is at most `skew` later than its entry's time.
     pub fn latest_creation(&self, after: Timestamp, skew: Span) -> Result<Option<Timestamp>, F::Error> {
         let mut latest = after.max(self.storage().latest_direct_creation()?);
-        let last_applied = self.storage().last();
-        // The ledger has lost entries if it ends before the last one that this member has voted on (`last_chosen`).
-        let mut lacks_entries = last_applied < self.storage().last_chosen()?;
+        let last_applied = self.storage().last_applied();
+        let mut lacks_entries = last_applied < self.storage().last_voted_sequence()?;
         for sequence in (1..=last_applied).rev() {
             let Some(block) = self.storage().block(sequence)? else {
                 lacks_entries = true;
@@ -73,14 +72,14 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         }
         if lacks_entries {
             // Fall back on the time of the latest entry in which this member has voted.
-            latest = latest.max(self.storage().latest_ballot()?.plus(skew));
+            latest = latest.max(self.storage().latest_ballot_time()?.plus(skew));
         }
-        // Exchanges from truncated forks are no longer in the ledger, but their evidence was saved (`left`).
-        for exchange in self.storage().all_left()? {
+        // Exchanges from truncated forks are no longer in the ledger, but their evidence was saved.
+        for exchange in self.storage().exchanges_with_saved_evidence()? {
             // Count only those with a vote: inherited evidence is saved too, and another member can supply that with
             // any date.
             if self.storage().voted_round(&exchange)?.is_some() {
-                let saved_evidence = self.storage().left(&exchange)?;
+                let saved_evidence = self.storage().saved_evidence(&exchange)?;
                 latest = saved_evidence
                     .iter()
                     .filter_map(|command| creation_time(&command.nro))

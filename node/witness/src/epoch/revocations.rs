@@ -34,7 +34,7 @@ const ALL_MEMBERS_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatedRevocation {
     /// When the cluster first recorded it; [`Timestamp::EPOCH`] if that is not known.
-    pub since: Timestamp,
+    pub revoked_at: Timestamp,
     /// The encoded [`fairpost_proto::revocation::ApprovedRevocation`].
     pub approved: Bytes,
 }
@@ -43,7 +43,7 @@ pub struct DatedRevocation {
 pub type RevocationList = BTreeMap<Digest, DatedRevocation>;
 
 /// Revoked certificates, and since when.
-pub type Dates = BTreeMap<Digest, Timestamp>;
+pub type RevocationDates = BTreeMap<Digest, Timestamp>;
 
 /// All that a member knows to be revoked. Unlike its ledger, this never shrinks. Initially it is empty and complete, as
 /// in a cluster's first epoch.
@@ -95,29 +95,29 @@ impl RevocationsInForce {
     }
 
     /// Reports that a [recorded](Self::record) revocation is synced where no truncation, snapshot or crash removes it.
-    pub fn keep(&self, certificate: Digest, revocation: Bytes) {
+    pub fn mark_synced(&self, certificate: Digest, revocation: Bytes) {
         self.synced.write().insert(certificate, revocation);
     }
 
-    /// Reports that all revocations of a complete ledger were [kept](Self::keep) once. Old versions confirmed a
-    /// revocation from the ledger alone, so until then a short ledger may lack a confirmed one.
+    /// Reports that all revocations of a complete ledger were [synced](Self::mark_synced) once. Old versions confirmed
+    /// a revocation from the ledger alone, so until then a short ledger may lack a confirmed one.
     pub fn mark_confirmations_synced(&self) {
         self.are_confirmations_synced.store(true, Ordering::SeqCst);
     }
 
     /// The digest by which a revocation names a certificate, if that is revoked. Takes the SHA-256 of its DER or of its
     /// `tbsCertificate`, or one of its [key digests](fairpost_proto::cert_chain::key_digests).
-    pub fn name(&self, digest: &Digest) -> Option<Digest> {
+    pub fn revoked_as(&self, digest: &Digest) -> Option<Digest> {
         self.revoked_certificates.read().revoked_as(digest)
     }
 
     /// The certificates whose revocations in this epoch are synced outside the ledger.
-    pub fn kept(&self) -> Vec<Digest> {
+    pub fn synced_certificates(&self) -> Vec<Digest> {
         self.synced.read().keys().copied().collect()
     }
 
     /// The signed revocation of `certificate`, if it is synced outside the ledger, so that this member may confirm it.
-    pub fn durable(&self, certificate: &Digest) -> Option<Bytes> {
+    pub fn synced_revocation(&self, certificate: &Digest) -> Option<Bytes> {
         let synced = self.synced.read().get(certificate).cloned();
         synced.or_else(|| Some(self.list().get(certificate)?.approved.clone()))
     }
@@ -128,11 +128,11 @@ impl RevocationsInForce {
 
     /// Whether the previous epoch's members and operators can no longer add to the list.
     pub fn is_overlap_over(&self, signed_config: &ClusterSignedConfig, now: Timestamp) -> bool {
-        self.is_complete() && now > signed_config.from.plus(OVERLAP_PERIOD)
+        self.is_complete() && now > signed_config.starts_at.plus(OVERLAP_PERIOD)
     }
 
     /// The revoked certificate on which this verdict would rely, if any.
-    pub fn forbid(&self, verdict: Verdict, nro: &[u8], evidence: Option<&[u8]>) -> Option<Digest> {
+    pub fn find_revoked(&self, verdict: Verdict, nro: &[u8], evidence: Option<&[u8]>) -> Option<Digest> {
         self.find_revoked_before(u64::MAX, verdict, nro, evidence)
     }
 
@@ -168,7 +168,7 @@ impl MailOutcomeLookup for RevocationsInForce {
     }
 
     fn is_revoked(&self, certificate: &Digest) -> Result<bool, Infallible> {
-        Ok(self.name(certificate).is_some())
+        Ok(self.revoked_as(certificate).is_some())
     }
 }
 
@@ -177,8 +177,9 @@ impl<F: Storage> SigningEngine<F> {
     pub fn has_all_revocations(&self, only_inherited: bool) -> bool {
         let storage = self.stored_state.storage();
         let has_confirmed_ones = storage.revocations().are_confirmations_synced.load(Ordering::SeqCst)
-            || storage.last_chosen().is_ok_and(|last_voted| last_voted <= storage.last());
-        storage.revocations().is_complete() && (only_inherited || has_confirmed_ones && !self.has_forgotten())
+            || storage.last_voted_sequence().is_ok_and(|last_voted| last_voted <= storage.last_applied());
+        storage.revocations().is_complete()
+            && (only_inherited || has_confirmed_ones && !self.may_have_lost_state())
     }
 }
 
@@ -192,7 +193,7 @@ pub struct Source {
 /// One member's list of revoked certificates.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
-    pub dates: Arc<Dates>,
+    pub dates: Arc<RevocationDates>,
     pub fingerprint: Vec<u8>,
     pub is_complete: bool,
     /// Whether the member knew of a later epoch before it read its list.
@@ -305,7 +306,7 @@ impl RevocationReports {
     /// Whether to fetch the revocation of `certificate` from `source`: none is stored, or `source` may have a stronger
     /// one. That is so if the stored one was authorized only before the source's epoch, or only by a CA, whose
     /// revocation does not cover the key.
-    pub fn wants(&self, source: Source, certificate: &Digest) -> bool {
+    pub fn should_fetch(&self, source: Source, certificate: &Digest) -> bool {
         let min_epoch = if self.own_source == Some(source) { OWN_DISK_EPOCH } else { source.epoch };
         let Some((authorizing_epoch, stored_revocation)) =
             self.verified_revocations.lock().get(certificate).cloned()
@@ -358,12 +359,12 @@ impl RevocationReports {
             {
                 let entry = list
                     .entry(certificate)
-                    .or_insert_with(|| DatedRevocation { since: revoked_at, approved: revocation.clone() });
+                    .or_insert_with(|| DatedRevocation { revoked_at, approved: revocation.clone() });
                 if entry.approved != revocation && self.authorities.covers_key(&revocation) {
                     entry.approved = revocation;
                 }
-                entry.since =
-                    confirmed_date.map_or(entry.since, |confirmed_date| confirmed_date.min(entry.since));
+                entry.revoked_at = confirmed_date
+                    .map_or(entry.revoked_at, |confirmed_date| confirmed_date.min(entry.revoked_at));
             }
         }
         listings
@@ -372,7 +373,7 @@ impl RevocationReports {
     /// Merges the listings, and returns the inherited revocations to store and put into force. `None` while their list
     /// is incomplete, or if it is in force already. If the previous epoch's members are gone,
     /// `time_without_old_members` is how long this member has waited.
-    pub fn conclude(
+    pub fn inherited_list(
         &self,
         signed_config: &ClusterSignedConfig,
         in_force: &RevocationsInForce,

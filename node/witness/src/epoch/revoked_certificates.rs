@@ -211,9 +211,9 @@ mod tests {
             let reports = RevocationReports::new(Arc::new(world.trust_after_a_change()), None, &list);
             for (member, signed_revocation) in (0..).zip(arrival_order) {
                 let source = Source { epoch: 0, member };
-                assert!(reports.wants(source, &certificate) || *signed_revocation == by_ca);
+                assert!(reports.should_fetch(source, &certificate) || *signed_revocation == by_ca);
                 assert!(reports.accept(source, vec![(certificate, signed_revocation.clone())]));
-                assert!(!reports.wants(source, &certificate));
+                assert!(!reports.should_fetch(source, &certificate));
                 let dates = Arc::new([(certificate, after(1))].into());
                 reports.put(source, Listing { dates, ..Listing::default() });
                 reports.merge_into(&mut list, 0);

@@ -27,8 +27,8 @@ pub struct Tenure {
 }
 
 /// Looks up an exchange that was created before this epoch, at the given time.
-pub trait StatusOf: FnOnce(&ExchangeId, Timestamp) -> InheritedMailStatus {}
-impl<T: FnOnce(&ExchangeId, Timestamp) -> InheritedMailStatus> StatusOf for T {}
+pub trait InheritedStatusLookup: FnOnce(&ExchangeId, Timestamp) -> InheritedMailStatus {}
+impl<T: FnOnce(&ExchangeId, Timestamp) -> InheritedMailStatus> InheritedStatusLookup for T {}
 
 /// Which epoch is responsible for an exchange that was created in an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum InheritedMailStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndTime {
     /// The latest creation time of a mail that belongs to the epoch.
-    pub with: Timestamp,
+    pub last_creation_time: Timestamp,
     /// Whether a quorum has agreed on this time, rather than only this server.
     pub is_agreed: bool,
 }
@@ -51,7 +51,7 @@ pub struct EpochEndTime {
 /// Which epoch decides an exchange, relative to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EpochResponsibleForMail {
-    Before,
+    Earlier,
     This,
     Next,
 }
@@ -69,7 +69,7 @@ pub enum HandoverStage {
 
 impl Tenure {
     /// Sets the time after which the epoch begins. Only the first call counts.
-    pub fn begin(&self, boundary: Timestamp) {
+    pub fn set_boundary(&self, boundary: Timestamp) {
         let _ = self.boundary.set(boundary);
     }
 
@@ -79,7 +79,7 @@ impl Tenure {
     }
 
     /// Sets the epoch's end. An end that a quorum has agreed on is final; one of only this server can be replaced.
-    pub fn end(&self, end: EpochEndTime) {
+    pub fn set_end(&self, end: EpochEndTime) {
         let mut end_time = self.end_time.write();
         if !end_time.is_some_and(|current| current.is_agreed) {
             *end_time = Some(end);
@@ -87,7 +87,7 @@ impl Tenure {
     }
 
     /// This server votes for nothing that is created after this time, whatever a quorum has agreed.
-    pub fn keep_promised_end(&self, end: Timestamp) {
+    pub fn set_promised_end(&self, end: Timestamp) {
         let _ = self.promised_end.set(end);
     }
 
@@ -98,31 +98,31 @@ impl Tenure {
     }
 
     /// The epoch's end, once this server or a quorum has signed the next view.
-    pub fn ends(&self) -> Option<EpochEndTime> {
+    pub fn end_time(&self) -> Option<EpochEndTime> {
         *self.end_time.read()
     }
 
     /// Records that this server may have signed more in this epoch than its files show.
-    pub fn forget(&self) {
+    pub fn mark_state_lost(&self) {
         self.may_have_lost_state.store(true, Ordering::SeqCst);
     }
 
     /// Whether this server may have signed more in this epoch than its files show.
-    pub fn is_forgotten(&self) -> bool {
+    pub fn may_have_lost_state(&self) -> bool {
         self.may_have_lost_state.load(Ordering::SeqCst)
     }
 
     /// Whether the epoch has a known predecessor or successor.
     pub fn is_bounded(&self) -> bool {
-        self.boundary().is_some() || self.ends().is_some()
+        self.boundary().is_some() || self.end_time().is_some()
     }
 
-    /// The epoch whose time range contains this creation time. This epoch's range ends at the next one's start
-    /// (`with`), or at an earlier start that this server has signed.
-    pub fn owner(&self, created: Timestamp) -> EpochResponsibleForMail {
+    /// The epoch whose time range contains this creation time. This epoch's range ends at the next one's start, or at
+    /// an earlier start that this server has signed.
+    pub fn epoch_at(&self, created: Timestamp) -> EpochResponsibleForMail {
         if self.boundary().is_some_and(|boundary| created <= boundary) {
-            EpochResponsibleForMail::Before
-        } else if self.ends().is_some_and(|end_time| created > end_time.with)
+            EpochResponsibleForMail::Earlier
+        } else if self.end_time().is_some_and(|end_time| created > end_time.last_creation_time)
             || self.promised_end.get().is_some_and(|end| created > *end)
         {
             EpochResponsibleForMail::Next
@@ -136,14 +136,14 @@ impl Tenure {
         &self,
         exchange: &ExchangeId,
         created: Timestamp,
-        inherited_status: impl StatusOf,
+        inherited_status: impl InheritedStatusLookup,
     ) -> EpochResponsibleForMail {
-        match (self.owner(created), self.stage()) {
+        match (self.epoch_at(created), self.stage()) {
             (EpochResponsibleForMail::Next, _) => EpochResponsibleForMail::Next,
-            (EpochResponsibleForMail::Before, _)
+            (EpochResponsibleForMail::Earlier, _)
                 if inherited_status(exchange, created) != InheritedMailStatus::Inherited =>
             {
-                EpochResponsibleForMail::Before
+                EpochResponsibleForMail::Earlier
             }
             (_, HandoverStage::Frozen) => EpochResponsibleForMail::Next,
             _ => EpochResponsibleForMail::This,
@@ -151,7 +151,11 @@ impl Tenure {
     }
 
     /// The epoch that decides the exchange of this NRO. A malformed NRO is assigned to this epoch, which rejects it.
-    pub fn owner_of(&self, nro: &[u8], inherited_status: impl StatusOf) -> EpochResponsibleForMail {
+    pub fn owner_of(
+        &self,
+        nro: &[u8],
+        inherited_status: impl InheritedStatusLookup,
+    ) -> EpochResponsibleForMail {
         if !self.is_bounded() {
             return EpochResponsibleForMail::This;
         }
@@ -161,7 +165,7 @@ impl Tenure {
     }
 
     /// Whether this server may vote for the exchange of this NRO.
-    pub fn votes_for(&self, nro: &[u8], inherited_status: impl StatusOf) -> bool {
+    pub fn votes_for(&self, nro: &[u8], inherited_status: impl InheritedStatusLookup) -> bool {
         let is_decided_here = |(exchange, created)| {
             self.deciding_epoch(&exchange, created, inherited_status) == EpochResponsibleForMail::This
         };
@@ -175,13 +179,13 @@ impl Tenure {
 
     /// Sets the epoch's end to the next view's start: the one that this server has signed (`own_choice`), or the one
     /// that a quorum has (`agreed_config`).
-    pub fn end_with(
+    pub fn set_end_from_next_view(
         &self,
         own_choice: Option<&SignedNextConfig>,
         agreed_config: Option<&ClusterSignedConfig>,
     ) {
         if let Some(own_choice) = own_choice {
-            self.end(EpochEndTime { with: own_choice.from, is_agreed: false });
+            self.set_end(EpochEndTime { last_creation_time: own_choice.starts_at, is_agreed: false });
         }
         if let Some(agreed_config) = agreed_config {
             // A quorum may have signed several starts for this view, and other members may use the earliest. So this
@@ -190,9 +194,9 @@ impl Tenure {
                 agreed_config.has_closings()
                     && own_choice.view.digest() == agreed_config.trust.view().digest()
             }) {
-                self.keep_promised_end(own_choice.from);
+                self.set_promised_end(own_choice.starts_at);
             }
-            self.end(EpochEndTime { with: agreed_config.from, is_agreed: true });
+            self.set_end(EpochEndTime { last_creation_time: agreed_config.starts_at, is_agreed: true });
         }
     }
 
@@ -208,7 +212,7 @@ impl Tenure {
     /// The exchange of this NRO and its creation time, if closings determine which epoch decides it.
     pub fn awaiting_closings(&self, nro: &[u8]) -> Option<(ExchangeId, Timestamp)> {
         let terms = self.has_closings().then(|| exchange_and_creation_time(nro))?;
-        terms.filter(|(_, created)| self.owner(*created) == EpochResponsibleForMail::Before)
+        terms.filter(|(_, created)| self.epoch_at(*created) == EpochResponsibleForMail::Earlier)
     }
 
     pub fn stage(&self) -> HandoverStage {
@@ -216,7 +220,7 @@ impl Tenure {
     }
 
     /// Moves to `stage`, unless this server has frozen.
-    pub fn reach(&self, stage: HandoverStage) {
+    pub fn advance_to(&self, stage: HandoverStage) {
         let mut current_stage = self.stage.write();
         if *current_stage != HandoverStage::Frozen {
             *current_stage = stage;
@@ -228,7 +232,7 @@ impl Tenure {
     }
 
     /// Records that the freeze is on disk. No closing is given before that, because a crash would lift the freeze.
-    pub fn freeze_synced(&self) {
+    pub fn mark_freeze_synced(&self) {
         self.is_freeze_synced.store(self.is_frozen(), Ordering::SeqCst);
     }
 
@@ -243,6 +247,6 @@ fn exchange_and_creation_time(nro: &[u8]) -> Option<(ExchangeId, Timestamp)> {
 }
 
 /// The creation time in the terms of this NRO; `None` if it does not parse.
-pub fn created(nro: &[u8]) -> Option<Timestamp> {
+pub fn creation_time(nro: &[u8]) -> Option<Timestamp> {
     Signed::<Nro>::parse(nro).ok().map(|nro| nro.payload().terms.created)
 }

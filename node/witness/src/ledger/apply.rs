@@ -41,15 +41,14 @@ pub struct RecordedMailOutcome {
     pub verdict: Verdict,
     /// The entry that decided it.
     pub sequence: u64,
-    /// The leaf's index within the entry.
-    pub place: u32,
+    pub leaf_index: u32,
     pub round: VotingRound,
 }
 
 impl From<&DecidedMailRecord> for RecordedMailOutcome {
     fn from(decided: &DecidedMailRecord) -> Self {
         let Leaf { exchange, verdict, round, .. } = decided.leaf;
-        Self { exchange, verdict, sequence: decided.sequence, place: decided.place, round }
+        Self { exchange, verdict, sequence: decided.sequence, leaf_index: decided.leaf_index, round }
     }
 }
 
@@ -70,7 +69,7 @@ pub enum CommandOutcome {
         time: Timestamp,
     },
     Invalid(evidence::Error),
-    NotOpened(voting_round::Error),
+    RoundRejected(voting_round::Error),
     /// From the next entry on the cluster has at least this level.
     Upgraded(FeatureLevel),
     /// The upgrade was rejected.
@@ -80,14 +79,14 @@ pub enum CommandOutcome {
     /// The revocation was rejected.
     NotRevoked(revocation::Error),
     /// Nothing was recorded, because the command relies on the revoked certificate with this SHA-256.
-    UnderRevoked(Digest),
+    ReliesOnRevoked(Digest),
 }
 
 /// Why a whole entry is ignored.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidEntry {
     #[error("the log entry's header is invalid: {0}")]
-    Head(#[from] SignerError),
+    Header(#[from] SignerError),
     #[error("the log entry has sequence number {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },
     #[error(
@@ -152,7 +151,7 @@ pub fn apply_in_parts<'e, E: MailOutcomeLookup>(
     let header = entry.head.payload();
     let next_state = LedgerState {
         sequence: header.sequence,
-        head: entry.head.digest(),
+        header_digest: entry.head.digest(),
         time: header.time,
         ..state.clone()
     };
@@ -190,7 +189,7 @@ pub fn apply_in_parts<'e, E: MailOutcomeLookup>(
     }
     let Batch { mut state, records, merkle_nodes, revocations, .. } = batch;
     let leaves = records.iter().map(|record| record.leaf).collect();
-    let block = state.close_with(raft_index, leaves, revocations);
+    let block = state.finish_block_with_revocations(raft_index, leaves, revocations);
     Ok(Ok(AppliedEntry { state, outcomes, block, exchanges: records, nodes: merkle_nodes }))
 }
 
@@ -229,13 +228,13 @@ impl<E: MailOutcomeLookup> Batch<'_, E> {
                 evidence,
             )?
         {
-            return Ok(CommandOutcome::UnderRevoked(certificate));
+            return Ok(CommandOutcome::ReliesOnRevoked(certificate));
         }
         Ok(match decide(self.view.parameters(), recorded_verdict, verified_evidence, time) {
             CommandDecision::Decided(leaf) => {
                 self.append_leaf(leaf, &command.nro, command.evidence.as_deref())
             }
-            CommandDecision::Stands(verdict) => {
+            CommandDecision::AlreadyDecided(verdict) => {
                 let sequence = recorded_outcome
                     .map_or(self.state.sequence, |recorded_outcome| recorded_outcome.sequence);
                 CommandOutcome::Decided { verdict, sequence }
@@ -248,18 +247,18 @@ impl<E: MailOutcomeLookup> Batch<'_, E> {
     fn open_round(&mut self, opening: &NewRoundJustification) -> Result<CommandOutcome, E::Error> {
         let nro = match voting_round::nro(opening) {
             Ok(nro) => nro,
-            Err(error) => return Ok(CommandOutcome::NotOpened(error)),
+            Err(error) => return Ok(CommandOutcome::RoundRejected(error)),
         };
         let exchange = nro.payload().terms.exchange();
         if self.new_outcomes.contains_key(&exchange) {
-            return Ok(CommandOutcome::NotOpened(voting_round::Error::SameEntry(exchange)));
+            return Ok(CommandOutcome::RoundRejected(voting_round::Error::SameEntry(exchange)));
         }
         let Some(recorded_outcome) = self.ledger.standing(&exchange)? else {
-            return Ok(CommandOutcome::NotOpened(voting_round::Error::NoFirst(exchange)));
+            return Ok(CommandOutcome::RoundRejected(voting_round::Error::NoEarlierRound(exchange)));
         };
         Ok(match voting_round::open(self.view, &nro, recorded_outcome.round, opening, self.state.time) {
             Ok(leaf) => self.append_leaf(leaf, &opening.nro, opening.evidence(leaf.verdict)),
-            Err(error) => CommandOutcome::NotOpened(error),
+            Err(error) => CommandOutcome::RoundRejected(error),
         })
     }
 
@@ -270,7 +269,7 @@ impl<E: MailOutcomeLookup> Batch<'_, E> {
             Ok(level) => {
                 let current_level = self.state.level(self.view);
                 if level > current_level {
-                    self.state.raised = Some(level);
+                    self.state.raised_level = Some(level);
                 }
                 CommandOutcome::Upgraded(level.max(current_level))
             }
@@ -298,7 +297,7 @@ impl<E: MailOutcomeLookup> Batch<'_, E> {
         let record = DecidedMailRecord {
             leaf,
             sequence,
-            place: self.records.len() as u32,
+            leaf_index: self.records.len() as u32,
             nro: nro.to_vec(),
             evidence: evidence.map(<[u8]>::to_vec),
             dropped: None,
@@ -316,7 +315,7 @@ fn check_header(view: &View, state: &LedgerState, entry: &Entry) -> Result<(), I
     if expected != found {
         return Err(InvalidEntry::Sequence { expected, found });
     }
-    let (expected, found) = (state.head, header.previous);
+    let (expected, found) = (state.header_digest, header.previous);
     if expected != found {
         return Err(InvalidEntry::Previous { expected, found });
     }

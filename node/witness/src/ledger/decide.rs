@@ -11,14 +11,11 @@ pub enum CommandDecision {
     /// The exchange gets its verdict, recorded in this leaf.
     Decided(Leaf),
     /// The exchange already has this verdict, and keeps it.
-    Stands(Verdict),
+    AlreadyDecided(Verdict),
     /// The receipt was ordered at or after the deadline.
     TooLate { expires: Timestamp },
     /// The expiry was ordered before the end of the grace period.
-    TooEarly {
-        /// The end of the grace period.
-        due: Timestamp,
-    },
+    TooEarly { grace_end: Timestamp },
 }
 
 /// Decides a verified command at the time of its entry. `recorded_verdict` is the exchange's existing verdict, if any.
@@ -29,13 +26,13 @@ pub fn decide(
     time: Timestamp,
 ) -> CommandDecision {
     if let Some(verdict) = recorded_verdict {
-        return CommandDecision::Stands(verdict);
+        return CommandDecision::AlreadyDecided(verdict);
     }
     let expires = command.terms().expires;
     let grace_end = expires.plus(parameters.grace);
     match command.verdict {
         Verdict::Released if time >= expires => CommandDecision::TooLate { expires },
-        Verdict::Expired if time < grace_end => CommandDecision::TooEarly { due: grace_end },
+        Verdict::Expired if time < grace_end => CommandDecision::TooEarly { grace_end },
         verdict => CommandDecision::Decided(Leaf {
             exchange: command.exchange,
             round: VotingRound::FIRST,

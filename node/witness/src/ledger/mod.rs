@@ -43,7 +43,7 @@ pub use apply::{
 };
 pub use decide::{CommandDecision, decide};
 pub use record::{
-    AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_field_count, read_place, read_time,
+    AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_field_count, read_leaf_index, read_time,
 };
 pub use revocation_check::revoked;
 pub(crate) use revocation_check::signer_chains;

@@ -30,14 +30,14 @@ pub struct LedgerState {
     /// Sequence of the last entry; 0 before the first.
     pub sequence: u64,
     /// Digest of that entry's header; zeros before the first.
-    pub head: Digest,
+    pub header_digest: Digest,
     /// Digest of the whole history, as in [`AppliedEntryRecord::history`]; zeros before the first entry.
     pub history: Digest,
     pub time: Timestamp,
     /// The evidence log's right edge.
     pub log: MerkleFrontier,
     /// The level to which the cluster was raised; `None` if it still has the level of its view.
-    pub raised: Option<FeatureLevel>,
+    pub raised_level: Option<FeatureLevel>,
 }
 
 impl LedgerState {
@@ -45,23 +45,23 @@ impl LedgerState {
     pub fn empty() -> Self {
         let zeros = Digest::new([0; 32]);
         let (time, log) = (Timestamp::EPOCH, MerkleFrontier::new());
-        Self { sequence: 0, head: zeros, history: zeros, time, log, raised: None }
+        Self { sequence: 0, header_digest: zeros, history: zeros, time, log, raised_level: None }
     }
 
     /// The feature level that applies to the next entry.
     pub fn level(&self, view: &View) -> FeatureLevel {
-        self.raised.unwrap_or_else(|| view.level())
+        self.raised_level.unwrap_or_else(|| view.level())
     }
 
     /// Builds the block for the entry just applied, at `raft_index` of the Raft log and with these leaves. Advances
     /// `history` from the previous block's digest to this one's.
-    pub fn close(&mut self, raft_index: u64, leaves: Vec<Leaf>) -> AppliedEntryRecord {
-        self.close_with(raft_index, leaves, Vec::new())
+    pub fn finish_block(&mut self, raft_index: u64, leaves: Vec<Leaf>) -> AppliedEntryRecord {
+        self.finish_block_with_revocations(raft_index, leaves, Vec::new())
     }
 
     /// Builds the record (block) of the entry just applied, with its leaves and revocations, and extends the hash chain
     /// `history` by it.
-    pub fn close_with(
+    pub fn finish_block_with_revocations(
         &mut self,
         raft_index: u64,
         leaves: Vec<Leaf>,
@@ -73,13 +73,13 @@ impl LedgerState {
             time: self.time,
             log_size: self.log.size(),
             log_root: self.log.root(),
-            head: self.head,
+            header_digest: self.header_digest,
             leaves,
             history: self.history,
-            raised: self.raised,
+            raised_level: self.raised_level,
             revocations,
         };
-        block.history = block.history_behind(&self.history);
+        block.history = block.chained_history(&self.history);
         self.history = block.history;
         block
     }
@@ -87,18 +87,18 @@ impl LedgerState {
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         let (size, nodes) = self.log.to_parts();
-        let field_count = if self.raised.is_some() { 7 } else { 6 };
+        let field_count = if self.raised_level.is_some() { 7 } else { 6 };
         writer
             .array(field_count)
             .uint(self.sequence)
-            .bytes(self.head.as_bytes())
+            .bytes(self.header_digest.as_bytes())
             .bytes(self.history.as_bytes());
         writer.uint(self.time.millis()).uint(size);
         writer.array(nodes.len());
         for node in nodes {
             writer.bytes(node.as_bytes());
         }
-        write_raised_level(&mut writer, self.raised);
+        write_raised_level(&mut writer, self.raised_level);
         writer.finish()
     }
 
@@ -118,11 +118,11 @@ impl LedgerState {
         reader.finish()?;
         Ok(Self {
             sequence,
-            head: header_digest,
+            header_digest,
             history,
             time,
             log: MerkleFrontier::from_parts(size, nodes)?,
-            raised: raised_level,
+            raised_level,
         })
     }
 }
@@ -136,13 +136,13 @@ pub struct AppliedEntryRecord {
     pub time: Timestamp,
     pub log_size: u64,
     pub log_root: Digest,
-    pub head: Digest,
+    pub header_digest: Digest,
     pub leaves: Vec<Leaf>,
-    /// A hash chain over all blocks up to this one ([`Self::history_behind`]). Members with the same digest have the
+    /// A hash chain over all blocks up to this one ([`Self::chained_history`]). Members with the same digest have the
     /// same exchanges in the same entries.
     pub history: Digest,
     /// The level to which the cluster was raised by this entry or an earlier one.
-    pub raised: Option<FeatureLevel>,
+    pub raised_level: Option<FeatureLevel>,
     /// The certificate revocations in this entry, as received ([`fairpost_proto::revocation`]).
     pub revocations: Vec<Vec<u8>>,
 }
@@ -154,7 +154,7 @@ impl AppliedEntryRecord {
     ///
     /// The Raft index is excluded. A Byzantine leader can put one entry at different indexes in two members' logs
     /// without either noticing, and that must not make their histories differ permanently.
-    pub fn history_behind(&self, previous_history: &Digest) -> Digest {
+    pub fn chained_history(&self, previous_history: &Digest) -> Digest {
         let mut writer = Writer::new();
         writer.array(6 + self.optional_field_count()).uint(self.sequence).uint(self.time.millis());
         self.write_log(&mut writer);
@@ -165,7 +165,7 @@ impl AppliedEntryRecord {
     /// The number of optional fields that later versions added. They are written only when needed, so that earlier
     /// versions can read the record until then.
     const fn optional_field_count(&self) -> usize {
-        match (self.revocations.is_empty(), self.raised) {
+        match (self.revocations.is_empty(), self.raised_level) {
             (false, _) => 2,
             (true, Some(_)) => 1,
             (true, None) => 0,
@@ -174,9 +174,9 @@ impl AppliedEntryRecord {
 
     /// Writes the raised feature level and the revocations. Null stands for the level if there are only revocations.
     fn write_optional_fields(&self, writer: &mut Writer) {
-        write_raised_level(writer, self.raised);
+        write_raised_level(writer, self.raised_level);
         if !self.revocations.is_empty() {
-            if self.raised.is_none() {
+            if self.raised_level.is_none() {
                 writer.null();
             }
             writer.array(self.revocations.len());
@@ -188,7 +188,7 @@ impl AppliedEntryRecord {
 
     /// Writes the log's size and root, the header's digest, and the leaves.
     fn write_log(&self, writer: &mut Writer) {
-        writer.uint(self.log_size).bytes(self.log_root.as_bytes()).bytes(self.head.as_bytes());
+        writer.uint(self.log_size).bytes(self.log_root.as_bytes()).bytes(self.header_digest.as_bytes());
         writer.array(self.leaves.len());
         for leaf in &self.leaves {
             writer.bytes(&leaf.to_bytes());
@@ -237,10 +237,10 @@ impl AppliedEntryRecord {
             time,
             log_size,
             log_root,
-            head: header_digest,
+            header_digest,
             leaves,
             history,
-            raised: raised_level,
+            raised_level,
             revocations,
         })
     }
@@ -272,8 +272,7 @@ pub struct DecidedMailRecord {
     pub leaf: Leaf,
     /// The entry that decided it.
     pub sequence: u64,
-    /// The leaf's index within the entry.
-    pub place: u32,
+    pub leaf_index: u32,
     /// The sender's NRO; empty once it was dropped.
     pub nro: Vec<u8>,
     /// NRR, withdrawal or refusal; none for Expired, or once it was dropped.
@@ -289,7 +288,7 @@ impl DecidedMailRecord {
 
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
-        writer.array(6).bytes(&self.leaf.to_bytes()).uint(self.sequence).uint(u64::from(self.place));
+        writer.array(6).bytes(&self.leaf.to_bytes()).uint(self.sequence).uint(u64::from(self.leaf_index));
         writer.bytes(&self.nro).bytes_or_null(self.evidence.as_deref());
         match self.dropped {
             None => writer.null(),
@@ -303,16 +302,16 @@ impl DecidedMailRecord {
         reader.array_of("a mail's record", 6, "6")?;
         let leaf = Leaf::parse(reader.bytes()?)?;
         let sequence = reader.uint()?;
-        let leaf_index = read_place(&mut reader)?;
+        let leaf_index = read_leaf_index(&mut reader)?;
         let nro = reader.bytes()?.to_vec();
         let evidence = reader.bytes_or_null()?.map(<[u8]>::to_vec);
         let erased_at = if reader.null() { None } else { Some(read_time(&mut reader)?) };
         reader.finish()?;
-        Ok(Self { leaf, sequence, place: leaf_index, nro, evidence, dropped: erased_at })
+        Ok(Self { leaf, sequence, leaf_index, nro, evidence, dropped: erased_at })
     }
 
     /// Removes the signed messages, and records when.
-    pub fn drop_bytes(self, now: Timestamp) -> Self {
+    pub fn without_evidence(self, now: Timestamp) -> Self {
         Self { nro: Vec::new(), evidence: None, dropped: Some(now), ..self }
     }
 }
@@ -329,8 +328,7 @@ pub fn read_field_count(
     }
 }
 
-/// Reads a leaf's index within its entry.
-pub fn read_place(reader: &mut Reader<'_>) -> Result<u32, cbor::Error> {
+pub fn read_leaf_index(reader: &mut Reader<'_>) -> Result<u32, cbor::Error> {
     let leaf_index = reader.uint()?;
     u32::try_from(leaf_index).map_err(|_| cbor::Error::Value {
         what: "the leaf's place",

@@ -36,7 +36,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::merkle::MerkleFrontier;
 
-use super::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_place};
+use super::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_leaf_index};
 
 /// The evidence log's size and root after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,14 +60,18 @@ pub struct LedgerPosition {
     /// That entry's history digest ([`AppliedEntryRecord::history`]).
     pub history: Digest,
     /// How many of that entry's exchanges it has.
-    pub exchanges: u32,
+    pub exchange_count: u32,
 }
 
 impl LedgerPosition {
     /// Encodes the position for the snapshot's sender, which resumes from there.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
-        writer.array(3).uint(self.sequence).bytes(self.history.as_bytes()).uint(u64::from(self.exchanges));
+        writer
+            .array(3)
+            .uint(self.sequence)
+            .bytes(self.history.as_bytes())
+            .uint(u64::from(self.exchange_count));
         writer.finish()
     }
 
@@ -82,9 +86,9 @@ impl LedgerPosition {
         let (sequence, history) =
             (reader.uint()?, Digest::new(reader.bytes32("the digest of the ledger's history")?));
         // The number of the last entry's exchanges that the server has is encoded like a leaf index.
-        let exchange_count = read_place(&mut reader)?;
+        let exchange_count = read_leaf_index(&mut reader)?;
         reader.finish()?;
-        Ok(Self { sequence, history, exchanges: exchange_count })
+        Ok(Self { sequence, history, exchange_count })
     }
 }
 
@@ -115,26 +119,25 @@ pub struct RebuildProgress {
 
 impl RebuildProgress {
     /// The progress after `block` and all its exchanges. `state` is the ledger's state after that block.
-    pub fn behind(state: LedgerState, block: &AppliedEntryRecord) -> Self {
+    pub fn after_block(state: LedgerState, block: &AppliedEntryRecord) -> Self {
         let next_leaf_index = u32::try_from(block.leaves.len()).unwrap_or(u32::MAX);
-        let last_digests = (block.head, block.history);
+        let last_digests = (block.header_digest, block.history);
         let last_block = (block.sequence, block.index, block.time);
         Self {
             log: state.log,
             last_block,
             last_digests,
-            raised_level: state.raised,
+            raised_level: state.raised_level,
             awaited_leaves: VecDeque::new(),
             next_leaf_index,
         }
     }
 
-    /// The position up to which records have been received.
-    pub const fn held(&self) -> LedgerPosition {
+    pub const fn position(&self) -> LedgerPosition {
         LedgerPosition {
             sequence: self.last_block.0,
             history: self.last_digests.1,
-            exchanges: self.next_leaf_index,
+            exchange_count: self.next_leaf_index,
         }
     }
 }
@@ -165,15 +168,15 @@ impl LedgerRebuilder {
     /// # Errors
     ///
     /// If `state` does not parse.
-    pub fn toward(state: &[u8], retention: Span, max_entry_time: Timestamp) -> Result<Self, Error> {
+    pub fn new(state: &[u8], retention: Span, max_entry_time: Timestamp) -> Result<Self, Error> {
         let target_state = LedgerState::parse(state)?;
-        let LedgerState { log, head, history, .. } = LedgerState::empty();
+        let LedgerState { log, header_digest, history, .. } = LedgerState::empty();
         let last_block = (0, 0, Timestamp::EPOCH);
         let awaited_leaves = VecDeque::new();
         let progress = RebuildProgress {
             log,
             last_block,
-            last_digests: (head, history),
+            last_digests: (header_digest, history),
             raised_level: None,
             awaited_leaves,
             next_leaf_index: 0,
@@ -252,14 +255,14 @@ impl LedgerRebuilder {
                 block.sequence, block.log_size, block.log_root
             )));
         }
-        if block.raised < self.progress.raised_level {
+        if block.raised_level < self.progress.raised_level {
             return Err(inconsistency(format!(
                 "the snapshot's block {} lowers the cluster's feature level (cluster version), which can only increase",
                 block.sequence
             )));
         }
         // The history digest is a hash chain, so recompute this block's from the previous block's.
-        let history = block.history_behind(&self.progress.last_digests.1);
+        let history = block.chained_history(&self.progress.last_digests.1);
         if block.history != history {
             return Err(inconsistency(format!(
                 "the snapshot's block {} declares the history digest {}, but the previous block leads to {history}",
@@ -267,7 +270,8 @@ impl LedgerRebuilder {
             )));
         }
         self.progress.last_block = (block.sequence, block.index, block.time);
-        (self.progress.last_digests, self.progress.raised_level) = ((block.head, history), block.raised);
+        (self.progress.last_digests, self.progress.raised_level) =
+            ((block.header_digest, history), block.raised_level);
         self.progress.awaited_leaves = block.leaves.iter().copied().collect();
         self.progress.next_leaf_index = 0;
         Ok(VerifiedLogEntry { block, nodes })
@@ -281,8 +285,10 @@ impl LedgerRebuilder {
     pub fn exchange(&mut self, bytes: &[u8]) -> Result<DecidedMailRecord, Error> {
         let record = DecidedMailRecord::parse(bytes)?;
         let id = record.leaf.exchange;
-        let (expected, found) =
-            ((self.progress.last_block.0, self.progress.next_leaf_index), (record.sequence, record.place));
+        let (expected, found) = (
+            (self.progress.last_block.0, self.progress.next_leaf_index),
+            (record.sequence, record.leaf_index),
+        );
         if expected != found {
             return Err(inconsistency(format!(
                 "the snapshot's record of mail {id} declares block and position {found:?}, expected {expected:?}"
@@ -346,14 +352,14 @@ impl LedgerRebuilder {
             )));
         }
         let (expected, found) =
-            ((self.target_state.head, self.target_state.history), self.progress.last_digests);
+            ((self.target_state.header_digest, self.target_state.history), self.progress.last_digests);
         if expected != found {
             return Err(inconsistency(format!(
                 "the snapshot's state declares the header and history digests {expected:?}, but its blocks have \
                  {found:?}"
             )));
         }
-        if self.target_state.raised != self.progress.raised_level {
+        if self.target_state.raised_level != self.progress.raised_level {
             return Err(inconsistency(
                 "the snapshot is inconsistent: its state and its last block have different feature levels (cluster \
                  versions)".into(),

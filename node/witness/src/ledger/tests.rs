@@ -9,7 +9,7 @@ use fairpost_proto::log_entry::{ClientCommand, Command};
 use proptest::prelude::*;
 
 use super::CommandOutcome::{
-    Decided, Invalid, NotRevoked, NotUpgraded, Revoked, TooEarly, TooLate, UnderRevoked, Upgraded,
+    Decided, Invalid, NotRevoked, NotUpgraded, ReliesOnRevoked, Revoked, TooEarly, TooLate, Upgraded,
 };
 use super::*;
 use crate::messages::signer::SignerError;
@@ -98,13 +98,16 @@ fn an_upgrade_records_its_number_and_changes_no_rule() {
     let outcomes = ledger.order(&world, after(10), &[world.upgrade(2, 2), receipt]);
     assert!(matches!(outcomes[0], NotUpgraded(_)), "{outcomes:?}");
     assert_eq!(verdict_of(&outcomes[1]), Some(Verdict::Released));
-    assert_eq!((ledger.state.raised, ledger.state.level(&world.view).get()), (None, 1));
+    assert_eq!((ledger.state.raised_level, ledger.state.level(&world.view).get()), (None, 1));
 
     for (seconds, number) in [(11, 2), (12, 1)] {
         let outcomes = ledger.order(&world, after(seconds), &[world.upgrade(number, 3)]);
         assert!(matches!(outcomes[..], [Upgraded(level)] if level == second), "{outcomes:?}");
     }
-    assert_eq!(ledger.blocks.iter().map(|block| block.raised).collect::<Vec<_>>()[1..], [Some(second); 2]);
+    assert_eq!(
+        ledger.blocks.iter().map(|block| block.raised_level).collect::<Vec<_>>()[1..],
+        [Some(second); 2]
+    );
 }
 
 #[test]
@@ -122,14 +125,14 @@ fn entries_must_follow_one_another() {
     };
     let repeated = entry_after(&|state| state.sequence = 0);
     assert!(matches!(ledger.apply(&world, &repeated), Err(InvalidEntry::Sequence { expected: 2, found: 1 })));
-    let wrong_head = entry_after(&|state| state.head = Digest::of(b"another head"));
+    let wrong_head = entry_after(&|state| state.header_digest = Digest::of(b"another head"));
     assert!(matches!(ledger.apply(&world, &wrong_head), Err(InvalidEntry::Previous { .. })));
     let backdated = world.entry(0, &state, after(9), &command);
     assert!(matches!(ledger.apply(&world, &backdated), Err(InvalidEntry::Time { .. })));
     let mut stranger = TestSigners::new();
     stranger.identities[0] = ed25519_dalek::SigningKey::from_bytes(&[77; 32]);
     let foreign = stranger.entry(0, &state, after(11), &command);
-    assert!(matches!(ledger.apply(&world, &foreign), Err(InvalidEntry::Head(SignerError::NoMember(_)))));
+    assert!(matches!(ledger.apply(&world, &foreign), Err(InvalidEntry::Header(SignerError::NoMember(_)))));
     assert_eq!(ledger.state.log.root(), old_root);
     let valid = world.entry(3, &state, after(10), &command);
     assert!(ledger.apply(&world, &valid).is_ok(), "any member may lead, and time may stand still");
@@ -152,8 +155,8 @@ fn records_survive_an_encoding_round_trip() {
     }
     let state = LedgerState::parse(&ledger.state.to_bytes()).unwrap();
     assert_eq!(
-        (state.sequence, state.head, state.log.root()),
-        (1, ledger.state.head, ledger.state.log.root())
+        (state.sequence, state.header_digest, state.log.root()),
+        (1, ledger.state.header_digest, ledger.state.log.root())
     );
 }
 
@@ -181,10 +184,11 @@ impl Snapshot {
             for leaf in &block.leaves {
                 state.log.push(leaf.hash());
             }
-            (state.sequence, state.head, state.time) = (block.sequence, block.head, block.time);
-            *block = state.close(block.index, std::mem::take(&mut block.leaves));
+            (state.sequence, state.header_digest, state.time) =
+                (block.sequence, block.header_digest, block.time);
+            *block = state.finish_block(block.index, std::mem::take(&mut block.leaves));
             for (exchange, index) in exchanges.iter_mut().zip(0..) {
-                (exchange.sequence, exchange.place) = (block.sequence, index);
+                (exchange.sequence, exchange.leaf_index) = (block.sequence, index);
             }
         }
         self.state = state;
@@ -197,7 +201,7 @@ impl Snapshot {
     /// Rebuilds the ledger from a sender whose newest entry may be as late as `latest`.
     fn rebuild_until(&self, world: &TestSigners, latest: Timestamp) -> Result<LedgerState, Error> {
         let retention = world.view.parameters().retention;
-        let mut rebuild = LedgerRebuilder::toward(&self.state.to_bytes(), retention, latest)?;
+        let mut rebuild = LedgerRebuilder::new(&self.state.to_bytes(), retention, latest)?;
         for (block, exchanges) in &self.blocks {
             assert_eq!(rebuild.block(&block.to_bytes())?.block, *block);
             for exchange in exchanges {
@@ -242,9 +246,9 @@ fn a_snapshot_with_any_record_changed_is_refused() {
         ("evidence left out", &|snapshot| snapshot.blocks[0].1[1].evidence = None),
         ("a block's time", &|snapshot| snapshot.blocks[1].0.time = after(12)),
         ("a block's index", &|snapshot| snapshot.blocks[1].0.index = snapshot.blocks[0].0.index),
-        ("a block's head", &|snapshot| snapshot.blocks[0].0.head = Digest::of(b"another head")),
+        ("a block's head", &|snapshot| snapshot.blocks[0].0.header_digest = Digest::of(b"another head")),
         ("a block's history", &|snapshot| snapshot.blocks[0].0.history = Digest::of(b"another history")),
-        ("the state's head", &|snapshot| snapshot.state.head = Digest::of(b"another head")),
+        ("the state's head", &|snapshot| snapshot.state.header_digest = Digest::of(b"another head")),
         ("the state's history", &|snapshot| snapshot.state.history = Digest::of(b"another history")),
         ("the state's sequence", &|snapshot| snapshot.state.sequence = 1),
         ("the state's time", &|snapshot| snapshot.state.time = after(12)),
@@ -274,7 +278,9 @@ fn the_history_digest_binds_leaves_to_their_entries() {
             let moved = (std::mem::take(&mut block.leaves), std::mem::take(exchanges));
             (snapshot.blocks[1].0.leaves, snapshot.blocks[1].1) = moved;
         }),
-        ("the last head", false, &|snapshot| snapshot.blocks[1].0.head = Digest::of(b"another head")),
+        ("the last head", false, &|snapshot| {
+            snapshot.blocks[1].0.header_digest = Digest::of(b"another head")
+        }),
         ("the time of an entry that decides nothing", false, &|snapshot| {
             snapshot.blocks[1].0.time = after(11)
         }),
@@ -303,14 +309,14 @@ fn a_history_is_a_digest_that_others_can_compute() {
         time,
         log_size: 1,
         log_root,
-        head,
+        header_digest: head,
         leaves,
         history,
-        raised: None,
+        raised_level: None,
         revocations: vec![],
     };
     let expected = "17cefc02e0dc92b5fd862e47eb95e98e352c4392a1002fe89ce7884ead867de7";
-    assert_eq!(block.history_behind(&digest(6)).to_string(), expected);
+    assert_eq!(block.chained_history(&digest(6)).to_string(), expected);
 }
 
 #[test]
@@ -334,7 +340,7 @@ fn a_snapshot_may_lack_evidence_only_after_retention() {
     ledger.order(&world, due, &[world.command(1, Verdict::Refused)]);
     let rebuild_erased = |erased_at: Timestamp, block: usize| {
         let mut snapshot = ledger.snapshot();
-        snapshot.blocks[block].1[0] = snapshot.blocks[block].1[0].clone().drop_bytes(erased_at);
+        snapshot.blocks[block].1[0] = snapshot.blocks[block].1[0].clone().without_evidence(erased_at);
         snapshot.rebuild(&world)
     };
     rebuild_erased(due, 0).unwrap();
@@ -347,7 +353,7 @@ fn a_snapshot_may_lack_evidence_only_after_retention() {
     }
     // A sender of the ledger before the last entry may have erased the evidence that was due at that entry's time.
     let mut older_snapshot = ledger_with_three_mails(&world).snapshot();
-    older_snapshot.blocks[0].1[0] = older_snapshot.blocks[0].1[0].clone().drop_bytes(due);
+    older_snapshot.blocks[0].1[0] = older_snapshot.blocks[0].1[0].clone().without_evidence(due);
     older_snapshot.rebuild(&world).unwrap_err();
     older_snapshot.rebuild_until(&world, due).unwrap();
 }
@@ -398,11 +404,11 @@ fn nothing_is_recorded_under_a_revoked_certificate() {
     ];
     let outcomes = ledger.order(&world, after(2), &commands);
     // The sender's withdrawal still counts, and recorded verdicts stay.
-    assert!(matches!(outcomes[..], [Revoked(_), UnderRevoked(_), Decided { .. }]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [Revoked(_), ReliesOnRevoked(_), Decided { .. }]), "{outcomes:?}");
     let commands =
         [world.revocation(&world.recipient, 3), command(1, Verdict::Released), command(2, Verdict::Refused)];
     let outcomes = ledger.order(&world, after(3), &commands);
-    assert!(matches!(outcomes[..], [Revoked(_), Decided { .. }, UnderRevoked(_)]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [Revoked(_), Decided { .. }, ReliesOnRevoked(_)]), "{outcomes:?}");
     let revocations: Vec<_> = ledger.blocks.iter().map(|block| block.revocations.len()).collect();
     assert_eq!(revocations, [0, 1, 0], "a repeated revocation is not recorded");
     for block in &ledger.blocks {

@@ -50,46 +50,46 @@ pub enum Error {
     #[error("the sender's signed statement (NRO) is invalid: {0}")]
     Nro(cose::Error),
     #[error("cannot open a new voting round on mail {0}: the log has no earlier round for that mail")]
-    NoFirst(ExchangeId),
+    NoEarlierRound(ExchangeId),
     #[error(
         "cannot restart the vote on the outcome of mail {0}: the current vote began in this same log entry"
     )]
     SameEntry(ExchangeId),
     #[error("the vote on the outcome of mail {0} has reached the maximum number of voting rounds")]
-    NoMore(ExchangeId),
+    RoundsExhausted(ExchangeId),
     #[error(
-        "cannot restart the vote on a mail's outcome: the member's request at index {place} is invalid: \
+        "cannot restart the vote on a mail's outcome: the member's request at index {index} is invalid: \
          {source}"
     )]
-    Statement { place: usize, source: cose::Error },
+    Statement { index: usize, source: cose::Error },
     /// The statements are not in strictly ascending order of signer, so one could be a duplicate.
     #[error(
         "cannot restart the vote on a mail's outcome: the members' requests must be sorted by signing key, \
-         without duplicates, but key {found} at index {place} follows key {before}"
+         without duplicates, but key {found} at index {index} follows key {previous}"
     )]
-    Order { place: usize, before: KeyId, found: KeyId },
+    Order { index: usize, previous: KeyId, found: KeyId },
     #[error(
-        "cannot restart the vote on a mail's outcome: the member's request at index {place} is invalid: \
+        "cannot restart the vote on a mail's outcome: the member's request at index {index} is invalid: \
          {source}"
     )]
-    Signer { place: usize, source: SignerError },
+    Signer { index: usize, source: SignerError },
     #[error(
-        "cannot restart the vote on a mail's outcome: the member's request at index {place} is for mail \
+        "cannot restart the vote on a mail's outcome: the member's request at index {index} is for mail \
          {found}, but the vote is on mail {expected}"
     )]
-    Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
+    Exchange { index: usize, expected: ExchangeId, found: ExchangeId },
     #[error(
-        "cannot restart the vote on a mail's outcome: the member's request at index {place} names round \
+        "cannot restart the vote on a mail's outcome: the member's request at index {index} names round \
          {found}, expected {expected}"
     )]
-    Round { place: usize, expected: VotingRound, found: VotingRound },
+    Round { index: usize, expected: VotingRound, found: VotingRound },
     #[error("only {found} members have signed a request for a new voting round, but {needed} are required")]
     Count { needed: usize, found: usize },
     #[error(
-        "cannot restart the vote on a mail's outcome: the member's request at index {place} has an invalid \
+        "cannot restart the vote on a mail's outcome: the member's request at index {index} has an invalid \
          quorum certificate: {source}"
     )]
-    Certificate { place: usize, source: vote::Error },
+    Certificate { index: usize, source: vote::Error },
     #[error("the evidence for the mail outcome {verdict} at {time} is invalid: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
     #[error(
@@ -103,15 +103,15 @@ pub enum Error {
     },
     #[error(
         "the mail's outcome cannot be decided at {time}: the mail has not been accepted, refused or \
-         withdrawn in time, and does not expire until {due}"
+         withdrawn in time, and does not expire until {grace_end}"
     )]
-    Nothing { time: Timestamp, due: Timestamp },
+    NoVerdictYet { time: Timestamp, grace_end: Timestamp },
 }
 
 impl Error {
     /// Whether this error proves a member Byzantine, if it returned the statement when asked for its own for an
     /// exchange and round.
-    pub const fn is_lie(&self) -> bool {
+    pub const fn proves_misbehavior(&self) -> bool {
         match self {
             Self::Signer { source, .. } => !matches!(source, SignerError::Epoch { .. }),
             Self::Statement { .. }
@@ -133,7 +133,7 @@ pub fn nro(opening: &NewRoundJustification) -> Result<Signed<Nro>, Error> {
 pub fn check(view: &View, opening: &NewRoundJustification) -> Result<(), Error> {
     let exchange = nro(opening)?.payload().terms.exchange();
     let first = opening.statements.first().map(|bytes| Signed::<RoundChangeStatement>::parse(bytes));
-    let first = first.transpose().map_err(|source| Error::Statement { place: 0, source })?;
+    let first = first.transpose().map_err(|source| Error::Statement { index: 0, source })?;
     let round = first.map_or(VotingRound::FIRST, |first| first.payload().round);
     verify_statements(view, exchange, round, &opening.statements).map(drop)
 }
@@ -148,7 +148,7 @@ pub fn open(
     now: Timestamp,
 ) -> Result<Leaf, Error> {
     let (exchange, expires) = (nro.payload().terms.exchange(), nro.payload().terms.expires);
-    let round = last_round.next().ok_or(Error::NoMore(exchange))?;
+    let round = last_round.next().ok_or(Error::RoundsExhausted(exchange))?;
     let promises = verify_statements(view, exchange, round, &opening.statements)?;
 
     let make_leaf = |verdict, time| Leaf {
@@ -192,7 +192,7 @@ pub fn open(
     // If a party's X.509 certificate expired between two statements' clocks, those clocks never decide the exchange. So
     // the entry's time may expire it too.
     if time.max(now) < grace_end {
-        return Err(Error::Nothing { time, due: grace_end });
+        return Err(Error::NoVerdictYet { time, grace_end });
     }
     let expired = make_leaf(Verdict::Expired, time.max(grace_end));
     check_evidence(&expired)?;
@@ -285,12 +285,12 @@ fn verify_statements(
     let mut promises = Vec::with_capacity(needed);
     for (index, bytes) in statements.iter().enumerate() {
         let signed = Signed::<RoundChangeStatement>::parse(bytes)
-            .map_err(|source| Error::Statement { place: index, source })?;
+            .map_err(|source| Error::Statement { index, source })?;
         let signer = *signed.signer();
         if let Some(previous_signer) =
             previous_signer.replace(signer).filter(|previous_signer| *previous_signer >= signer)
         {
-            return Err(Error::Order { place: index, before: previous_signer, found: signer });
+            return Err(Error::Order { index, previous: previous_signer, found: signer });
         }
         promises.push(verify_statement(view, exchange, round, index, &signed)?);
     }
@@ -306,24 +306,24 @@ fn verify_statement(
     signed: &Signed<RoundChangeStatement>,
 ) -> Result<PaxosPromise, Error> {
     let statement = signed.payload();
-    signed_by(view, signed).map_err(|source| Error::Signer { place: index, source })?;
+    signed_by(view, signed).map_err(|source| Error::Signer { index, source })?;
     let (expected, found) = (exchange, statement.exchange);
     if expected != found {
-        return Err(Error::Exchange { place: index, expected, found });
+        return Err(Error::Exchange { index, expected, found });
     }
     let (expected, found) = (round, statement.round);
     if expected != found {
-        return Err(Error::Round { place: index, expected, found });
+        return Err(Error::Round { index, expected, found });
     }
     let promise = PaxosPromise::of(view, statement);
     if let Some(certificate) = statement.certificate.as_ref().filter(|_| promise.certified.is_some()) {
-        certificate.check(view).map_err(|source| Error::Certificate { place: index, source })?;
+        certificate.check(view).map_err(|source| Error::Certificate { index, source })?;
     }
     Ok(promise)
 }
 
 /// Verifies a single statement for this exchange and round.
-pub fn holds(
+pub fn check_statement(
     view: &View,
     exchange: ExchangeId,
     round: VotingRound,

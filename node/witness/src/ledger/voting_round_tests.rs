@@ -5,7 +5,7 @@ use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use proptest::prelude::*;
 
-use super::CommandOutcome::{Decided, NotOpened};
+use super::CommandOutcome::{Decided, RoundRejected};
 use super::voting_round::{Error, check, nro, open};
 use crate::testing::{LIFETIME, MemoryLedger, TestSigners, after};
 
@@ -63,7 +63,7 @@ fn expiry_takes_deadline_and_grace_by_one_honest_clock_at_least() {
     assert_eq!(expiry(due, 10, due + 5).unwrap().time, after(due));
     let early = expiry(due - 1, 10, due + 5_000).unwrap_err();
     assert!(
-        matches!(early, Error::Nothing { time, due: end } if (time, end) == (after(due - 1), after(due))),
+        matches!(early, Error::NoVerdictYet { time, grace_end: end } if (time, end) == (after(due - 1), after(due))),
         "{early}"
     );
 }
@@ -79,7 +79,7 @@ fn inconclusive_statements_expire_the_mail_by_the_entry_time() {
     });
     let opening = Command::Round(world.opening(1, &statements, &[Verdict::Refused]));
     let early = ledger.order(&world, after(due - 1), std::slice::from_ref(&opening));
-    assert!(matches!(early[..], [NotOpened(Error::Nothing { .. })]), "{early:?}");
+    assert!(matches!(early[..], [RoundRejected(Error::NoVerdictYet { .. })]), "{early:?}");
     let outcomes = ledger.order(&world, after(due + 5), &[opening]);
     assert!(matches!(outcomes[..], [Decided { verdict: Verdict::Expired, .. }]), "{outcomes:?}");
     let expired = ledger.blocks[2].leaves[0];
@@ -148,7 +148,7 @@ fn an_opening_must_carry_the_evidence_of_its_leaf() {
     *forged.withdrawal.as_mut().unwrap().last_mut().unwrap() ^= 1;
     assert_eq!(open_after(&world, 1, &forged).unwrap().verdict, Verdict::Refused);
     forged.refusal = forged.withdrawal.clone();
-    assert!(matches!(open_after(&world, 1, &forged).unwrap_err(), Error::Nothing { .. }));
+    assert!(matches!(open_after(&world, 1, &forged).unwrap_err(), Error::NoVerdictYet { .. }));
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn only_a_quorums_own_statements_for_this_round_open_it() {
     };
     assert_eq!(open_changed(&|_| {}).unwrap().verdict, Verdict::Withdrawn);
     let error = open_changed(&|statement| statement.epoch = 1).unwrap_err();
-    assert!(matches!(error, Error::Signer { .. }) && !error.is_lie(), "{error}");
+    assert!(matches!(error, Error::Signer { .. }) && !error.proves_misbehavior(), "{error}");
     let error = open_changed(&|statement| statement.exchange = ExchangeId::new([9; 32])).unwrap_err();
     assert!(matches!(error, Error::Exchange { .. }), "{error}");
     let error = open_changed(&|statement| statement.round = VotingRound::new(3).unwrap()).unwrap_err();
@@ -195,7 +195,7 @@ fn only_a_quorums_own_statements_for_this_round_open_it() {
         assert!(matches!(error, Error::Count { needed: 3, found: count } if count == found), "{error}");
     }
     let error = open_with(&[valid[0].clone(), valid[1].clone(), valid[1].clone()]).unwrap_err();
-    assert!(matches!(error, Error::Order { before, found, .. } if before == found), "{error}");
+    assert!(matches!(error, Error::Order { previous: before, found, .. } if before == found), "{error}");
     let other = statement(1, &|statement| statement.number = 2);
     let error = open_with(&[valid[0].clone(), valid[1].clone(), other]).unwrap_err();
     assert!(matches!(error, Error::Order { .. }), "{error}");
@@ -205,7 +205,7 @@ fn only_a_quorums_own_statements_for_this_round_open_it() {
     assert!(matches!(error, Error::Round { expected, .. } if expected.get() == 3), "{error}");
     let error =
         open_after(&world, u32::MAX, &world.opening(1, &valid[..3], &[Verdict::Withdrawn])).unwrap_err();
-    assert!(matches!(error, Error::NoMore(_)), "{error}");
+    assert!(matches!(error, Error::RoundsExhausted(_)), "{error}");
 }
 
 #[test]
@@ -250,20 +250,20 @@ fn rounds_follow_one_another() {
         Command::Round(world.opening(number, &[0, 1, 2].map(statement), &[Verdict::Refused]))
     };
     let outcomes = ledger.order(&world, after(30), &[opening(1, 2)]);
-    assert!(matches!(outcomes[..], [NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [RoundRejected(Error::NoEarlierRound(_))]), "{outcomes:?}");
     let both = [world.command(1, Verdict::Released).into(), opening(1, 2)];
     let outcomes = ledger.order(&world, after(30), &both);
-    assert!(matches!(outcomes[..], [Decided { .. }, NotOpened(Error::SameEntry(_))]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [Decided { .. }, RoundRejected(Error::SameEntry(_))]), "{outcomes:?}");
     let commands = [opening(1, 3), opening(1, 2), world.command(1, Verdict::Withdrawn).into(), opening(1, 3)];
     let outcomes = ledger.order(&world, after(41), &commands);
     assert!(
         matches!(
             outcomes[..],
             [
-                NotOpened(Error::Round { .. }),
+                RoundRejected(Error::Round { .. }),
                 Decided { verdict: Verdict::Refused, sequence: 3 },
                 Decided { verdict: Verdict::Refused, sequence: 3 },
-                NotOpened(Error::SameEntry(_))
+                RoundRejected(Error::SameEntry(_))
             ]
         ),
         "{outcomes:?}"
@@ -272,7 +272,7 @@ fn rounds_follow_one_another() {
     assert!(
         matches!(
             outcomes[..],
-            [NotOpened(Error::Round { .. }), Decided { verdict: Verdict::Refused, sequence: 4 }]
+            [RoundRejected(Error::Round { .. }), Decided { verdict: Verdict::Refused, sequence: 4 }]
         ),
         "{outcomes:?}"
     );
@@ -280,7 +280,7 @@ fn rounds_follow_one_another() {
     assert_eq!(leaves.iter().map(|leaf| leaf.round.get()).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!((ledger.state.log.size(), leaves[1].time), (3, after(40)));
     let outcomes = ledger.order(&world, after(50), &[opening(2, 2)]);
-    assert!(matches!(outcomes[..], [NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [RoundRejected(Error::NoEarlierRound(_))]), "{outcomes:?}");
 }
 
 proptest! {

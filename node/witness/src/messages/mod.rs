@@ -10,7 +10,7 @@ use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::RoundChangeStatement;
 
 /// Maximum evidence items accepted from one member: there are four verdicts, and few equivalent messages for each.
-pub const EVIDENCE: usize = 64;
+pub const MAX_EVIDENCE_ITEMS: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct ReceivedVote {

@@ -44,7 +44,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use super::signer::{SignerError, signed_by};
 
 /// How long to wait for the local log to produce a certificate that arrived in a bundle, to avoid storing it twice.
-pub const OWN: Duration = Duration::from_millis(100);
+pub const OWN_CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a bundle is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -121,7 +121,7 @@ impl QuorumCertificateBundle {
     }
 
     /// The NRO and the evidence that the leaf names.
-    pub const fn demand(&self) -> &ClientCommand {
+    pub const fn command(&self) -> &ClientCommand {
         &self.command
     }
 

@@ -24,7 +24,7 @@ fn with_unlogged_record(
 ) -> Option<CertifiedRecord> {
     let leaf = *certificate.leaf();
     let ClientCommand { nro, evidence, .. } = find_leaf_evidence(&leaf, commands)?;
-    Some((DecidedMailRecord { leaf, sequence: 0, place: 0, nro, evidence, dropped: None }, certificate))
+    Some((DecidedMailRecord { leaf, sequence: 0, leaf_index: 0, nro, evidence, dropped: None }, certificate))
 }
 
 impl<F: Storage> SignedMessageRebuilder<F> {
@@ -56,7 +56,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// The exchange's record and quorum certificate from the latest bundle that another member has sent, if its
     /// evidence is still stored.
-    pub fn handed_over(
+    pub fn bundle_record(
         &self,
         exchange: &ExchangeId,
     ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, F::Error> {
@@ -66,7 +66,8 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// The exchange's record and highest quorum certificate, if a truncation or reset has taken it out of the ledger.
     fn truncated_record(&self, id: &ExchangeId) -> Result<Option<CertifiedRecord>, F::Error> {
-        if self.storage().left(id)?.is_empty() || self.storage().held(id)?.is_none() {
+        if self.storage().saved_evidence(id)?.is_empty() || self.storage().certificate_location(id)?.is_none()
+        {
             return Ok(None);
         }
         match self.find_highest_certificate(id, &self.storage().rounds(id)?, false)? {
@@ -77,7 +78,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// The exchange's certified records that do not depend on the ledger: a bundle's, and a truncated entry's.
     pub fn certified_outside_ledger(&self, id: &ExchangeId) -> Result<Vec<CertifiedRecord>, F::Error> {
-        let bundle = match self.handed_over(id)? {
+        let bundle = match self.bundle_record(id)? {
             Some(bundle) => Some(bundle),
             None => self.erased_direct_verdict(id)?,
         };
@@ -95,7 +96,14 @@ impl<F: Storage> SignedMessageRebuilder<F> {
             let leaf = *certificate.leaf();
             let dropped = Some(leaf.time.plus(self.member.view.parameters().retention));
             (
-                DecidedMailRecord { leaf, sequence: 0, place: 0, nro: Vec::new(), evidence: None, dropped },
+                DecidedMailRecord {
+                    leaf,
+                    sequence: 0,
+                    leaf_index: 0,
+                    nro: Vec::new(),
+                    evidence: None,
+                    dropped,
+                },
                 certificate,
             )
         }))
@@ -103,7 +111,8 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// Whether a quorum certificate of this epoch is stored here. Each of this member's shares rests on one.
     pub fn has_certificate(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
-        Ok(self.storage().held(exchange)?.is_some() || self.storage().received_bundle(exchange)?.is_some())
+        Ok(self.storage().certificate_location(exchange)?.is_some()
+            || self.storage().received_bundle(exchange)?.is_some())
     }
 
     /// The bundle that lets other members give their shares, for an exchange that has a quorum certificate here but no
@@ -144,7 +153,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// Whichever proves more of `candidate` and this epoch's record. The candidate's token completes a verdict that is
     /// certified here.
-    pub fn improve(
+    pub fn best_record(
         &self,
         id: &ExchangeId,
         candidate: Option<VerdictRecord>,

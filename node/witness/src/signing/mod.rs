@@ -22,7 +22,7 @@
 //! 4. **Share**, once a quorum's acknowledgements are synced.
 //!
 //! After a start, a member signs nothing until enough others have reported its latest signature
-//! ([`safety_rules::start`]). One that was rolled back has forgotten votes, and never signs again.
+//! ([`safety_rules::check_rollback`]). One that was rolled back has forgotten votes, and never signs again.
 //!
 //! # Relies on
 //!

@@ -11,8 +11,8 @@ use crate::ledger::AppliedEntryRecord;
 /// Whether this server may sign at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SigningState {
-    /// Signing is enabled: the store is the one that the key share is bound to.
-    Open,
+    /// The store is the one that the key share is bound to.
+    Enabled,
     /// This server has no key share: the cluster key was generated without it.
     NoShare,
     /// The key share's file is damaged.
@@ -20,19 +20,18 @@ pub enum SigningState {
     /// The key share is encrypted or was locked, and can be unlocked.
     Locked,
     /// The share is bound to a store that is not here: this server forgot what it signed.
-    Lost { expected: String, found: Option<String> },
+    StoreLost { expected: String, found: Option<String> },
     /// The key share is unlocked, but too few members have answered the rollback check so far.
-    Waits {
+    CheckingRollback {
         /// How many have answered, this server included.
-        told: usize,
+        replies: usize,
         needed: usize,
     },
     /// A member has a signature of this server that it has no record of: its disk or machine was rolled back.
     RolledBack {
-        /// The last signature number in its own records.
-        own: u64,
+        own_counter: u64,
         /// The higher number found on one of its signatures.
-        found: u64,
+        reported_counter: u64,
     },
 }
 
@@ -40,23 +39,23 @@ impl SigningState {
     /// Why this server cannot sign; `None` if it can.
     pub fn problem(&self) -> Option<String> {
         match self {
-            Self::Open => None,
+            Self::Enabled => None,
             Self::Locked => Some("its key share is locked; unlock it with `fairpostctl share open`".into()),
             Self::NoShare => Some(
                 "the cluster key was generated without this server; it needs a key share from a resharing"
                     .into(),
             ),
             Self::Damaged { problem } => Some(format!("this server's key share is damaged: {problem}")),
-            Self::Lost { expected, found } => Some(format!(
+            Self::StoreLost { expected, found } => Some(format!(
                 "the key share is bound to the signing record (witness database) {expected}, but found {}; this server \
                  needs a new key share",
                 found.as_deref().unwrap_or("none")
             )),
-            Self::Waits { told: replies, needed } => Some(format!(
+            Self::CheckingRollback { replies, needed } => Some(format!(
                 "this server is waiting for members to confirm that it was not rolled back: {replies} of {needed} \
                  have, itself included"
             )),
-            Self::RolledBack { own: own_counter, found: reported_counter } => Some(format!(
+            Self::RolledBack { own_counter, reported_counter } => Some(format!(
                 "this server was rolled back: its own records end at signature number {own_counter}, but other members \
                  have its signature number {reported_counter}; this server needs a new key share"
             )),
@@ -66,13 +65,12 @@ impl SigningState {
 
 /// A ballot that this server chose, stored before it was signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PersistedVoteBatch {
-    /// The vote's signature counter.
-    pub number: u64,
+pub struct StoredBallot {
+    pub signature_number: u64,
     pub leaves: VoteBitmap,
 }
 
-impl PersistedVoteBatch {
+impl StoredBallot {
     /// Returns the choice if it was made for exactly this block: the log root is the same, and the leaves still produce
     /// the chosen ballot. A ledger that was lost and rebuilt may have different leaves at or before the same sequence,
     /// which were never chosen. Older records have no log root.
@@ -85,7 +83,7 @@ impl PersistedVoteBatch {
     ) -> Option<Self> {
         let is_same_block = log_root.is_none_or(|root| root == block.log_root)
             && vote_tally::root(block, &leaves) == ballot_root;
-        is_same_block.then_some(Self { number: signature_counter, leaves })
+        is_same_block.then_some(Self { signature_number: signature_counter, leaves })
     }
 }
 
@@ -94,17 +92,14 @@ impl PersistedVoteBatch {
 pub struct QuorumCertificateLocation {
     pub round: VotingRound,
     pub sequence: u64,
-    /// The digest that identifies the entry ([`name`]).
-    pub entry: Digest,
-    /// The leaf's index within the entry.
-    pub place: u32,
+    pub block_digest: Digest,
+    pub leaf_index: u32,
 }
 
 /// The contents of a statement, without its exchange and round. Stored before the statement is signed.
 #[derive(Clone, Debug)]
 pub struct StoredPaxosPromise {
-    /// The statement's signature counter.
-    pub number: u64,
+    pub signature_number: u64,
     /// The certificate of the highest round.
     pub certificate: Option<QuorumCertificate>,
     pub receipt: Option<Timestamp>,
@@ -115,28 +110,28 @@ pub struct StoredPaxosPromise {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptArrivalRecord {
     /// When it saw the first one for the exchange.
-    pub seen: Timestamp,
+    pub seen_at: Timestamp,
     /// The NRO and the NRR, if they are kept here; else the ledger has them.
-    pub signed: Option<(Vec<u8>, Vec<u8>)>,
+    pub nro_and_nrr: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 /// The state that an exchange without a token inherits from earlier epochs.
 #[derive(Clone, Debug)]
 pub struct PreviousEpochMailState {
-    /// The exchange cannot be decided if it was created at or before this time.
-    pub since: Timestamp,
-    /// Whether an earlier epoch has [kept](crate::epoch::claims) the exchange.
-    pub is_blocked: bool,
+    /// An exchange created up to this time may have a verdict of which no record survives, so it cannot be decided.
+    pub unknown_until: Timestamp,
+    /// Whether the exchange [stays with an earlier epoch](crate::epoch::claims), so that this one must not decide it.
+    pub forbids_verdict: bool,
     /// The highest round in which this member voted on it in earlier epochs.
-    pub voted: Option<VotingRound>,
+    pub voted_round: Option<VotingRound>,
     /// The certificate of the highest epoch and round.
     pub certificate: Option<QuorumCertificate>,
 }
 
 impl PreviousEpochMailState {
     /// The state of an exchange on which earlier epochs have reported nothing.
-    pub const fn nothing(since: Timestamp) -> Self {
-        Self { since, is_blocked: false, voted: None, certificate: None }
+    pub const fn blank(unknown_until: Timestamp) -> Self {
+        Self { unknown_until, forbids_verdict: false, voted_round: None, certificate: None }
     }
 }
 
@@ -151,6 +146,6 @@ pub struct UndecidedMailState {
 /// The digest that identifies an entry for its votes: it covers the evidence log's root after the entry, and the
 /// entry's number of leaves. The root alone is not enough, because two forks can reach the same log by different
 /// entries, and a vote selects leaves by their index within the entry.
-pub fn name(block: &AppliedEntryRecord) -> Digest {
+pub fn digest_of_block(block: &AppliedEntryRecord) -> Digest {
     Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
 }

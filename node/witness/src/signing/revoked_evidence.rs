@@ -18,7 +18,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     /// members disagree on that order, and a later round needs all their votes.
     pub fn relies_on_revoked(&self, command: &ClientCommand) -> Result<bool, F::Error> {
         let (verdict, evidence) = (command.verdict, command.evidence.as_deref());
-        if self.storage().revocations().forbid(verdict, &command.nro, evidence).is_some() {
+        if self.storage().revocations().find_revoked(verdict, &command.nro, evidence).is_some() {
             return Ok(true);
         }
         Signed::parse(&command.nro)
@@ -65,7 +65,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// [Assembles](assemble) the next round's opening. Uses evidence under a revoked certificate only if the statements
     /// leave no choice.
-    pub fn next_round(
+    pub fn next_round_opening(
         &self,
         exchange: ExchangeId,
         last_round: VotingRound,

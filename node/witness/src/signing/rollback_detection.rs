@@ -8,7 +8,7 @@
 //! restored disk image. New signatures could then contradict forgotten ones.
 //!
 //! Every server keeps each member's highest-numbered signed message. After a start, a member asks the others for its
-//! own before it signs ([`super::safety_rules::start`]).
+//! own before it signs ([`super::safety_rules::check_rollback`]).
 //!
 //! # Relies on
 //!
@@ -17,7 +17,7 @@
 //!
 //! # Guarantees
 //!
-//! - Only the highest-numbered message of each member is kept ([`LatestSignatures::note`];
+//! - Only the highest-numbered message of each member is kept ([`LatestSignatures::record`];
 //!   `the_highest_numbered_message_is_kept`).
 //! - A member accepts as evidence only its own signature from this epoch ([`SignedMessageWithCounter::check`];
 //!   `only_a_members_own_signature_proves_its_rollback`).
@@ -73,7 +73,7 @@ impl SignedMessageWithCounter {
     }
 
     /// The signature counter: the message's position among all that its signer has signed in this epoch.
-    pub fn number(&self) -> u64 {
+    pub fn signature_number(&self) -> u64 {
         match self {
             Self::Vote(signed) => signed.payload().number,
             Self::Statement(signed) => signed.payload().number,
@@ -101,7 +101,7 @@ impl SignedMessageWithCounter {
             Self::Statement(signed) => signed_by(view, signed)?,
             Self::Acknowledgement(signed) => signed_by(view, signed)?,
         };
-        Ok(self.number())
+        Ok(self.signature_number())
     }
 }
 
@@ -131,7 +131,7 @@ impl LatestSignatures {
     }
 
     /// Keeps a verified message if its number is higher than that of the member's previous one.
-    pub fn note(&mut self, member: KeyId, number: u64, bytes: &[u8]) {
+    pub fn record(&mut self, member: KeyId, number: u64, bytes: &[u8]) {
         if self.by_member.get(&member).is_none_or(|(latest_number, _)| *latest_number < number) {
             self.by_member.insert(member, (number, bytes.to_vec()));
             self.unwritten_members.insert(member);
@@ -139,7 +139,7 @@ impl LatestSignatures {
     }
 
     /// The member's latest signed message.
-    pub fn of(&self, member: &KeyId) -> Option<&[u8]> {
+    pub fn get(&self, member: &KeyId) -> Option<&[u8]> {
         self.by_member.get(member).map(|(_, bytes)| bytes.as_slice())
     }
 
@@ -201,15 +201,15 @@ mod tests {
         let mut signatures = LatestSignatures::default();
         signatures.restore(member, 4, b"four".to_vec());
         assert_eq!(signatures.take_changed(), [], "a restored signature needs no write");
-        signatures.note(member, 3, b"three");
-        signatures.note(member, 4, b"another four");
+        signatures.record(member, 3, b"three");
+        signatures.record(member, 4, b"another four");
         assert_eq!(signatures.take_changed(), []);
-        assert_eq!(signatures.of(&member), Some(&b"four"[..]));
-        signatures.note(other, 1, b"one");
-        signatures.note(member, 5, b"five");
+        assert_eq!(signatures.get(&member), Some(&b"four"[..]));
+        signatures.record(other, 1, b"one");
+        signatures.record(member, 5, b"five");
         assert_eq!(signatures.take_changed(), [(member, b"five".to_vec()), (other, b"one".to_vec())]);
         assert_eq!(signatures.take_changed(), []);
-        assert_eq!(signatures.of(&member), Some(&b"five"[..]));
+        assert_eq!(signatures.get(&member), Some(&b"five"[..]));
     }
 
     #[test]

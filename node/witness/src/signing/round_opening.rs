@@ -14,7 +14,7 @@ use fairpost_proto::voting_round::RoundChangeStatement;
 
 use crate::ledger::voting_round;
 use crate::ledger::voting_round::{PaxosPromise, ValueToPropose};
-use crate::messages::{EVIDENCE, NewVotingRoundReply};
+use crate::messages::{MAX_EVIDENCE_ITEMS, NewVotingRoundReply};
 use crate::records::find_leaf_evidence;
 
 /// The statements and evidence collected for one round.
@@ -26,7 +26,7 @@ pub struct CollectedPaxosPromises {
 }
 
 impl CollectedPaxosPromises {
-    /// Adds a reply if its statement is valid for this exchange and round, with its first [`EVIDENCE`] evidence items.
+    /// Adds a reply if its statement is valid for this exchange and round, with its first [`MAX_EVIDENCE_ITEMS`] items.
     pub fn add(
         &mut self,
         view: &View,
@@ -34,11 +34,10 @@ impl CollectedPaxosPromises {
         round: VotingRound,
         reply: NewVotingRoundReply,
     ) -> Result<(), voting_round::Error> {
-        voting_round::holds(view, exchange, round, &reply.statement)?;
+        voting_round::check_statement(view, exchange, round, &reply.statement)?;
         if let Some((index, _)) = view.member_by_key(*reply.statement.signer()) {
             self.statements.entry(index).or_insert(reply.statement);
-            // `EVIDENCE` limits the number of items from one member.
-            for command in reply.evidence.into_iter().take(EVIDENCE) {
+            for command in reply.evidence.into_iter().take(MAX_EVIDENCE_ITEMS) {
                 if !self.evidence.contains(&command) {
                     self.evidence.push(command);
                 }
@@ -365,7 +364,7 @@ mod tests {
             };
             collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap();
         }
-        assert_eq!(collected.evidence.len(), 2 * EVIDENCE);
+        assert_eq!(collected.evidence.len(), 2 * MAX_EVIDENCE_ITEMS);
     }
 
     /// Between the end of the recipient's certificate and the expiry.
@@ -415,11 +414,11 @@ mod tests {
                 let may_state_at = |clock: u64| {
                     let receipt = seen.map(after);
                     let (expires, now) = (after(LIFETIME), after(clock));
-                    let outlook =
+                    let retry_reasons =
                         ReasonsToRetryVoting::of(&world.view, expires, &commands, (false, receipt), now);
                     let second = Span::from_seconds(1);
                     let contested =
-                        VotingRoundStatus { last: Some(VotingRound::FIRST), waited: second, token: false, outlook };
+                        VotingRoundStatus { last_round: Some(VotingRound::FIRST), round_age: second, has_token: false, retry_reasons };
                     may_state(&PriorSignatures::default(), &contested, VotingRound::new(2).unwrap(), second).is_ok()
                 };
                 let clock = if may_state_at(clock) { clock } else { clock.max(DUE) };

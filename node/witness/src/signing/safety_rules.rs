@@ -12,33 +12,35 @@ use super::persistent_state::SigningState;
 use crate::direct::rules::is_direct;
 use crate::ledger::AppliedEntryRecord;
 
-/// Why this server does not sign. In the fields, `held` is what it has signed before, and `asked` what is requested.
+/// Why this server does not sign.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RefusalToSign {
     #[error(
-        "this server already voted for the mail outcome {held} in round {round}, so cannot vote for {asked}"
+        "this server already voted for the mail outcome {previous} in round {round}, so cannot vote for {requested}"
     )]
-    AlreadyVoted { round: VotingRound, held: Digest, asked: Digest },
+    AlreadyVoted { round: VotingRound, previous: Digest, requested: Digest },
     #[error(
-        "refusing to sign in voting round {asked}: this server has already promised to move on to round {promised}"
+        "refusing to sign in voting round {requested}: this server has already promised to move on to round {promised}"
     )]
-    Promised { promised: VotingRound, asked: VotingRound },
-    #[error("the log entry's timestamp is {time}, but the entry arrived at {seen}: more than {skew} apart")]
-    NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
+    Promised { promised: VotingRound, requested: VotingRound },
+    #[error(
+        "the log entry's timestamp is {time}, but the entry arrived at {seen_at}: more than {skew} apart"
+    )]
+    ArrivalTimeMismatch { time: Timestamp, seen_at: Timestamp, skew: Span },
     #[error(
         "this server cannot check that the log entry's timestamp, {time}, is close to the entry's arrival \
          time, because it has no record of when it received the entry"
     )]
-    NeverSeen { time: Timestamp },
+    UnknownArrivalTime { time: Timestamp },
     #[error(
-        "this server does not vote to record the mail as expired: the recipient's receipt arrived in time, at {seen}"
+        "this server does not vote to record the mail as expired: the recipient's receipt arrived in time, at {seen_at}"
     )]
-    ReceiptSeen { seen: Timestamp },
+    ReceiptSeen { seen_at: Timestamp },
     #[error(
-        "refusing to sign the evidence log at size {asked} with root {asked_root}: it could contradict this server's \
-         earlier signature, at size {held} with root {held_root}"
+        "refusing to sign the evidence log at size {requested} with root {requested_root}: it could contradict this server's \
+         earlier signature, at size {previous} with root {previous_root}"
     )]
-    NotLonger { held: u64, held_root: Digest, asked: u64, asked_root: Digest },
+    LogNotLonger { previous: u64, previous_root: Digest, requested: u64, requested_root: Digest },
     #[error("this server has no quorum certificate (a quorum's signed votes) for this mail")]
     NotCertified,
     #[error(
@@ -46,28 +48,28 @@ pub enum RefusalToSign {
     )]
     NotAcknowledged { round: VotingRound, needed: usize, found: usize },
     #[error(
-        "this server cannot acknowledge a quorum's votes for mail outcome {asked}: it may acknowledge only \
-         one outcome per round, and already acknowledged {held} in round {round}"
+        "this server cannot acknowledge a quorum's votes for mail outcome {requested}: it may acknowledge only \
+         one outcome per round, and already acknowledged {previous} in round {round}"
     )]
-    AlreadyAcknowledged { round: VotingRound, held: Digest, asked: Digest },
+    AlreadyAcknowledged { round: VotingRound, previous: Digest, requested: Digest },
     #[error(
-        "invalid request: it treats voting round {asked} as a restarted vote, but that is the first round"
+        "invalid request: it treats voting round {requested} as a restarted vote, but that is the first round"
     )]
-    FirstRound { asked: VotingRound },
+    FirstRound { requested: VotingRound },
     #[error(
-        "refusing to move the vote on a mail's outcome to round {asked}: rounds must be consecutive, and the last one \
+        "refusing to move the vote on a mail's outcome to round {requested}: rounds must be consecutive, and the last one \
          in this server's log is round {last}"
     )]
-    NotNext {
+    NotNextRound {
         /// The exchange's last round in the applied log; none if it has none.
         last: u32,
-        asked: VotingRound,
+        requested: VotingRound,
     },
     #[error(
-        "it is too early to request a new voting round: the current one has been open for {waited}, and times \
-         out after {patience}"
+        "it is too early to request a new voting round: the current one has been open for {round_age}, and times \
+         out after {timeout}"
     )]
-    TooSoon { waited: Span, patience: Span },
+    TooSoon { round_age: Span, timeout: Span },
     #[error("the mail's outcome is already decided: this server has the cluster's threshold signature on it")]
     Decided,
     /// The highest quorum certificate cannot be rebuilt, because this server lacks the block that it is for.
@@ -75,12 +77,12 @@ pub enum RefusalToSign {
         "this server cannot supply the quorum's votes of round {round}: they are for an entry that this \
          server lacks, because the log has forked"
     )]
-    Elsewhere { round: VotingRound },
+    CertifiedBlockMissing { round: VotingRound },
     #[error(
         "the mail's outcome cannot be decided yet: the mail has not expired, and there is no timely receipt, \
          withdrawal, refusal or quorum of votes"
     )]
-    NothingYet,
+    NoReasonToRetry,
     #[error(
         "this server does not vote on the mail: it belongs to another cluster configuration (epoch), whose members \
          decide its outcome, or its evidence relies on a revoked certificate"
@@ -90,7 +92,7 @@ pub enum RefusalToSign {
         "refusing to vote on the mail's outcome: votes were already cast in this or a later round before the \
          last reconfiguration, so the vote must restart in a new round"
     )]
-    Inherited,
+    InheritedRound,
     #[error(
         "refusing to vote for the outcome {verdict} at {time}: the mail's deadline makes its proof invalid"
     )]
@@ -102,9 +104,9 @@ pub enum RefusalToSign {
     )]
     WrongKindOfRound { round: VotingRound },
     #[error(
-        "refusing to move the vote to round {asked}: this server has a quorum's votes of round {certified}"
+        "refusing to move the vote to round {requested}: this server has a quorum's votes of round {certified}"
     )]
-    Superseded { certified: VotingRound, asked: VotingRound },
+    Superseded { certified: VotingRound, requested: VotingRound },
 }
 
 impl RefusalToSign {
@@ -133,22 +135,22 @@ impl RefusalToSign {
         match self {
             Self::AlreadyVoted { .. } => "already_voted",
             Self::Promised { .. } => "promised",
-            Self::NotWitnessed { .. } | Self::Postdated { .. } => "not_witnessed",
-            Self::NeverSeen { .. } => "never_seen",
+            Self::ArrivalTimeMismatch { .. } | Self::Postdated { .. } => "not_witnessed",
+            Self::UnknownArrivalTime { .. } => "never_seen",
             Self::ReceiptSeen { .. } => "receipt_seen",
-            Self::NotLonger { .. } => "not_longer",
+            Self::LogNotLonger { .. } => "not_longer",
             Self::NotCertified => "not_certified",
             Self::NotAcknowledged { .. } => "not_acknowledged",
             Self::AlreadyAcknowledged { .. } => "already_acknowledged",
             Self::FirstRound { .. } => "first_round",
-            Self::NotNext { .. } | Self::WrongKindOfRound { .. } | Self::Superseded { .. } => "not_next",
+            Self::NotNextRound { .. } | Self::WrongKindOfRound { .. } | Self::Superseded { .. } => "not_next",
             Self::TooSoon { .. } => "too_soon",
             Self::Decided => "decided",
-            Self::Elsewhere { .. } => "elsewhere",
-            Self::NothingYet => "nothing_yet",
+            Self::CertifiedBlockMissing { .. } => "elsewhere",
+            Self::NoReasonToRetry => "nothing_yet",
             Self::OtherEpoch => "other_epoch",
             // `Unprovable` shares this label, because only an inherited certificate leads to an unprovable leaf.
-            Self::Inherited | Self::Unprovable { .. } => "inherited",
+            Self::InheritedRound | Self::Unprovable { .. } => "inherited",
         }
     }
 }
@@ -158,13 +160,13 @@ impl RefusalToSign {
 ///
 /// `n - f` members must have answered, including this one. Waiting for more is impossible, because `f` may be down or
 /// Byzantine.
-pub fn start(own_counter: u64, reported_counters: &[u64], quorum: Quorum) -> SigningState {
+pub fn check_rollback(own_counter: u64, reported_counters: &[u64], quorum: Quorum) -> SigningState {
     let highest_counter = reported_counters.iter().copied().max().unwrap_or(0);
     if highest_counter > own_counter {
-        return SigningState::RolledBack { own: own_counter, found: highest_counter };
+        return SigningState::RolledBack { own_counter, reported_counter: highest_counter };
     }
     let (replies, needed) = (reported_counters.len() + 1, quorum.n() - quorum.f());
-    if replies < needed { SigningState::Waits { told: replies, needed } } else { SigningState::Open }
+    if replies < needed { SigningState::CheckingRollback { replies, needed } } else { SigningState::Enabled }
 }
 
 /// The size and root of an evidence log, as a vote names them.
@@ -189,11 +191,11 @@ pub fn may_sign_log(
 ) -> Result<(), RefusalToSign> {
     match longest_signed_log {
         Some(signed_log) if new_log != signed_log && new_log.size <= signed_log.size => {
-            Err(RefusalToSign::NotLonger {
-                held: signed_log.size,
-                held_root: signed_log.root,
-                asked: new_log.size,
-                asked_root: new_log.root,
+            Err(RefusalToSign::LogNotLonger {
+                previous: signed_log.size,
+                previous_root: signed_log.root,
+                requested: new_log.size,
+                requested_root: new_log.root,
             })
         }
         _ => Ok(()),
@@ -214,7 +216,7 @@ pub struct PriorSignatures {
 impl PriorSignatures {
     fn check_no_higher_promise(&self, round: VotingRound) -> Result<(), RefusalToSign> {
         match self.promised.filter(|promised| *promised > round) {
-            Some(promised) => Err(RefusalToSign::Promised { promised, asked: round }),
+            Some(promised) => Err(RefusalToSign::Promised { promised, requested: round }),
             None => Ok(()),
         }
     }
@@ -242,7 +244,7 @@ pub fn may_vote(
     match prior_signatures.voted {
         Some(voted_hash) if voted_hash == leaf.hash() => return Ok(()),
         Some(voted_hash) => {
-            return Err(RefusalToSign::AlreadyVoted { round, held: voted_hash, asked: leaf.hash() });
+            return Err(RefusalToSign::AlreadyVoted { round, previous: voted_hash, requested: leaf.hash() });
         }
         None => {}
     }
@@ -250,13 +252,13 @@ pub fn may_vote(
         return Ok(());
     }
     let time = leaf.time;
-    let entry_seen_at = arrival_times.entry.ok_or(RefusalToSign::NeverSeen { time })?;
+    let entry_seen_at = arrival_times.entry.ok_or(RefusalToSign::UnknownArrivalTime { time })?;
     if entry_seen_at.distance(time) > skew {
-        return Err(RefusalToSign::NotWitnessed { time, seen: entry_seen_at, skew });
+        return Err(RefusalToSign::ArrivalTimeMismatch { time, seen_at: entry_seen_at, skew });
     }
     match arrival_times.receipt {
         Some(receipt_seen_at) if leaf.verdict == Verdict::Expired => {
-            Err(RefusalToSign::ReceiptSeen { seen: receipt_seen_at })
+            Err(RefusalToSign::ReceiptSeen { seen_at: receipt_seen_at })
         }
         _ => Ok(()),
     }
@@ -272,7 +274,7 @@ pub fn may_vote_on_inherited(
 ) -> Result<(), RefusalToSign> {
     let highest_log_round = highest_voted_round.filter(|voted_round| !is_direct(*voted_round));
     if is_certified && round == VotingRound::FIRST || highest_log_round >= Some(round) {
-        Err(RefusalToSign::Inherited)
+        Err(RefusalToSign::InheritedRound)
     } else {
         Ok(())
     }
@@ -280,7 +282,7 @@ pub fn may_vote_on_inherited(
 
 /// Whether the verifier accepts the time of this leaf, for terms that expire at `expires`. The ledger checks everything
 /// else that a proof needs, but repeats an inherited leaf with whatever time it has.
-pub fn may_prove(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<(), RefusalToSign> {
+pub fn check_provable(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<(), RefusalToSign> {
     let Leaf { verdict, time, .. } = *leaf;
     let is_valid = match verdict {
         Verdict::Released => time < expires,
@@ -292,7 +294,7 @@ pub fn may_prove(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<(), Ref
 
 /// Whether this server may vote for a later round's new leaf when its clock reads `clock`. If just `f + 1` statements
 /// report a receipt, the latest of them dates the leaf, and that one may be Byzantine.
-pub fn may_date(leaf: &Leaf, clock: Timestamp, skew: Span) -> Result<(), RefusalToSign> {
+pub fn check_not_postdated(leaf: &Leaf, clock: Timestamp, skew: Span) -> Result<(), RefusalToSign> {
     let time = leaf.time;
     if time > clock.plus(skew) { Err(RefusalToSign::Postdated { time, clock, skew }) } else { Ok(()) }
 }
@@ -302,15 +304,15 @@ pub fn may_date(leaf: &Leaf, clock: Timestamp, skew: Span) -> Result<(), Refusal
 pub fn may_acknowledge(prior_signatures: &PriorSignatures, leaf: &Leaf) -> Result<(), RefusalToSign> {
     let round = leaf.round;
     if round == VotingRound::FIRST {
-        return Err(RefusalToSign::FirstRound { asked: round });
+        return Err(RefusalToSign::FirstRound { requested: round });
     }
     match prior_signatures.acknowledged {
         Some(acknowledged_hash) if acknowledged_hash == leaf.hash() => return Ok(()),
         Some(acknowledged_hash) => {
             return Err(RefusalToSign::AlreadyAcknowledged {
                 round,
-                held: acknowledged_hash,
-                asked: leaf.hash(),
+                previous: acknowledged_hash,
+                requested: leaf.hash(),
             });
         }
         None => {}
@@ -353,27 +355,25 @@ pub fn may_share(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VotingRoundStatus {
     /// Its last round in the applied log; none if it is not there.
-    pub last: Option<VotingRound>,
+    pub last_round: Option<VotingRound>,
     /// How long ago that round was applied here.
-    pub waited: Span,
+    pub round_age: Span,
     /// Whether its token is here and that round is certified, in which case others can obtain the token too.
-    pub token: bool,
-    /// The reasons why another round could decide the exchange.
-    pub outlook: ReasonsToRetryVoting,
+    pub has_token: bool,
+    pub retry_reasons: ReasonsToRetryVoting,
 }
 
 /// What could decide an exchange in another round. Without any of these, a statement would only waste a round, because
 /// its timestamp stays the same however often it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReasonsToRetryVoting {
-    /// A quorum certificate is stored here.
-    pub certified: bool,
+    pub has_certificate: bool,
     /// A receipt was seen here in time, and there is no withdrawal or refusal that has become invalid.
-    pub receipt: bool,
+    pub has_timely_receipt: bool,
     /// A withdrawal or refusal is here, and valid now.
-    pub answered: bool,
+    pub has_withdrawal_or_refusal: bool,
     /// The grace period has ended, by this server's clock.
-    pub due: bool,
+    pub is_past_grace: bool,
 }
 
 impl ReasonsToRetryVoting {
@@ -398,22 +398,25 @@ impl ReasonsToRetryVoting {
         // until the grace period ends. So a member that has only a receipt, which others may lack, waits until then.
         let have_all_lapsed = has_withdrawal_or_refusal && !is_any_valid;
         Self {
-            certified: has_quorum_certificate,
-            receipt: !have_all_lapsed && receipt_seen_at.is_some_and(|seen_at| seen_at < expires),
-            answered: is_any_valid,
-            due: clock >= expires.plus(view.parameters().grace),
+            has_certificate: has_quorum_certificate,
+            has_timely_receipt: !have_all_lapsed && receipt_seen_at.is_some_and(|seen_at| seen_at < expires),
+            has_withdrawal_or_refusal: is_any_valid,
+            is_past_grace: clock >= expires.plus(view.parameters().grace),
         }
     }
 
     pub(crate) const fn is_empty(self) -> bool {
-        !(self.certified || self.receipt || self.answered || self.due)
+        !(self.has_certificate
+            || self.has_timely_receipt
+            || self.has_withdrawal_or_refusal
+            || self.is_past_grace)
     }
 }
 
 /// The time to report for a receipt first seen at `seen_at`, for terms created at `created`. If the receipt arrived in
 /// an entry and the local clock is slow, `seen_at` can precede `created` by more than the skew, and a leaf with such a
 /// time would be invalid.
-pub fn receipt_seen(seen_at: Timestamp, created: Timestamp, skew: Span) -> Timestamp {
+pub fn reportable_receipt_time(seen_at: Timestamp, created: Timestamp, skew: Span) -> Timestamp {
     let earliest = created.millis().saturating_sub(skew.millis());
     Timestamp::from_millis(earliest).map_or(seen_at, |earliest| seen_at.max(earliest))
 }
@@ -429,7 +432,7 @@ pub(crate) fn round_in_epoch(certificate: Option<&QuorumCertificate>, view: &Vie
 /// not parse it otherwise.
 pub fn may_report(certified_round: Option<VotingRound>, round: VotingRound) -> Result<(), RefusalToSign> {
     match certified_round.filter(|certified| *certified >= round) {
-        Some(certified) => Err(RefusalToSign::Superseded { certified, asked: round }),
+        Some(certified) => Err(RefusalToSign::Superseded { certified, requested: round }),
         None => Ok(()),
     }
 }
@@ -442,28 +445,28 @@ pub fn may_state(
     round_timeout: Span,
 ) -> Result<(), RefusalToSign> {
     if round == VotingRound::FIRST {
-        return Err(RefusalToSign::FirstRound { asked: round });
+        return Err(RefusalToSign::FirstRound { requested: round });
     }
     if is_direct(round) {
         return Err(RefusalToSign::WrongKindOfRound { round });
     }
     if let Some(promised) = prior_signatures.promised.filter(|promised| *promised >= round) {
-        return Err(RefusalToSign::Promised { promised, asked: round });
+        return Err(RefusalToSign::Promised { promised, requested: round });
     }
-    if round_status.last.and_then(VotingRound::next) != Some(round) {
-        return Err(RefusalToSign::NotNext {
-            last: round_status.last.map_or(0, VotingRound::get),
-            asked: round,
+    if round_status.last_round.and_then(VotingRound::next) != Some(round) {
+        return Err(RefusalToSign::NotNextRound {
+            last: round_status.last_round.map_or(0, VotingRound::get),
+            requested: round,
         });
     }
-    if round_status.token {
+    if round_status.has_token {
         return Err(RefusalToSign::Decided);
     }
-    let round_age = round_status.waited;
+    let round_age = round_status.round_age;
     if round_age < round_timeout {
-        return Err(RefusalToSign::TooSoon { waited: round_age, patience: round_timeout });
+        return Err(RefusalToSign::TooSoon { round_age, timeout: round_timeout });
     }
-    if round_status.outlook.is_empty() { Err(RefusalToSign::NothingYet) } else { Ok(()) }
+    if round_status.retry_reasons.is_empty() { Err(RefusalToSign::NoReasonToRetry) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -472,7 +475,7 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::RefusalToSign::{NotCertified, NotNext};
+    use super::RefusalToSign::{NotCertified, NotNextRound};
     use super::*;
 
     const SKEW: Span = Span::from_seconds(10);
@@ -496,18 +499,31 @@ mod tests {
     #[test]
     fn signing_needs_enough_rollback_replies_and_no_higher_counter() {
         let four = Quorum::new(4, 1).unwrap();
-        let waits = |replies| SigningState::Waits { told: replies, needed: 3 };
-        assert_eq!(start(7, &[], four), waits(1));
-        assert_eq!(start(7, &[7], four), waits(2));
-        assert_eq!(start(7, &[7, 0], four), SigningState::Open);
-        assert_eq!(start(0, &[0, 0], four), SigningState::Open, "nothing was ever signed");
-        assert_eq!(start(7, &[8], four), SigningState::RolledBack { own: 7, found: 8 }, "one suffices");
-        assert_eq!(start(7, &[0, 9, 8], four), SigningState::RolledBack { own: 7, found: 9 });
-        assert_eq!(start(0, &[0, 1], four), SigningState::RolledBack { own: 0, found: 1 });
-        assert_eq!(start(0, &[], Quorum::new(1, 0).unwrap()), SigningState::Open, "no peers");
+        let waits = |replies| SigningState::CheckingRollback { replies, needed: 3 };
+        assert_eq!(check_rollback(7, &[], four), waits(1));
+        assert_eq!(check_rollback(7, &[7], four), waits(2));
+        assert_eq!(check_rollback(7, &[7, 0], four), SigningState::Enabled);
+        assert_eq!(check_rollback(0, &[0, 0], four), SigningState::Enabled, "nothing was ever signed");
+        assert_eq!(
+            check_rollback(7, &[8], four),
+            SigningState::RolledBack { own_counter: 7, reported_counter: 8 },
+            "one suffices"
+        );
+        assert_eq!(
+            check_rollback(7, &[0, 9, 8], four),
+            SigningState::RolledBack { own_counter: 7, reported_counter: 9 }
+        );
+        assert_eq!(
+            check_rollback(0, &[0, 1], four),
+            SigningState::RolledBack { own_counter: 0, reported_counter: 1 }
+        );
+        assert_eq!(check_rollback(0, &[], Quorum::new(1, 0).unwrap()), SigningState::Enabled, "no peers");
         let seven = Quorum::new(7, 2).unwrap();
-        assert_eq!(start(0, &[0; 3], seven), SigningState::Waits { told: 4, needed: 5 });
-        assert_eq!(start(0, &[0; 4], seven), SigningState::Open);
+        assert_eq!(
+            check_rollback(0, &[0; 3], seven),
+            SigningState::CheckingRollback { replies: 4, needed: 5 }
+        );
+        assert_eq!(check_rollback(0, &[0; 4], seven), SigningState::Enabled);
     }
 
     #[test]
@@ -518,11 +534,11 @@ mod tests {
         assert_eq!(may_sign_log(Some(signed), signed), Ok(()), "an entry without leaves");
         assert_eq!(may_sign_log(Some(signed), log(10, b"other")), Ok(()));
         for requested in [log(9, b"other"), log(8, b"other"), log(8, b"this")] {
-            let refusal = RefusalToSign::NotLonger {
-                held: 9,
-                held_root: signed.root,
-                asked: requested.size,
-                asked_root: requested.root,
+            let refusal = RefusalToSign::LogNotLonger {
+                previous: 9,
+                previous_root: signed.root,
+                requested: requested.size,
+                requested_root: requested.root,
             };
             assert_eq!(may_sign_log(Some(signed), requested), Err(refusal));
         }
@@ -537,8 +553,8 @@ mod tests {
             may_vote(&signed, &entry_seen_at(1000), &withdrawn, SKEW),
             Err(RefusalToSign::AlreadyVoted {
                 round: VotingRound::FIRST,
-                held: released.hash(),
-                asked: withdrawn.hash()
+                previous: released.hash(),
+                requested: withdrawn.hash()
             })
         );
     }
@@ -546,9 +562,9 @@ mod tests {
     #[test]
     fn a_receipt_is_dated_at_most_one_skew_before_its_mail() {
         for (seen, stated) in [(979, 990), (989, 990), (990, 990), (995, 995), (2000, 2000)] {
-            assert_eq!(receipt_seen(at(seen), at(1000), SKEW), at(stated));
+            assert_eq!(reportable_receipt_time(at(seen), at(1000), SKEW), at(stated));
         }
-        assert_eq!(receipt_seen(at(1), at(2), SKEW), at(1));
+        assert_eq!(reportable_receipt_time(at(1), at(2), SKEW), at(1));
     }
 
     #[test]
@@ -602,7 +618,7 @@ mod tests {
             "the round promised, and those above"
         );
         assert_eq!(may_vote(&promised, &unseen, &leaf_in_round(3), SKEW), Ok(()));
-        let refusal = RefusalToSign::Promised { promised: round(4), asked: round(3) };
+        let refusal = RefusalToSign::Promised { promised: round(4), requested: round(3) };
         let promised = PriorSignatures { promised: Some(round(4)), ..PriorSignatures::default() };
         assert_eq!(may_vote(&promised, &unseen, &leaf_in_round(3), SKEW), Err(refusal));
     }
@@ -623,10 +639,15 @@ mod tests {
     }
 
     const CONTESTED: VotingRoundStatus = VotingRoundStatus {
-        last: Some(VotingRound::FIRST),
-        waited: Span::from_seconds(1),
-        token: false,
-        outlook: ReasonsToRetryVoting { certified: false, receipt: true, answered: false, due: false },
+        last_round: Some(VotingRound::FIRST),
+        round_age: Span::from_seconds(1),
+        has_token: false,
+        retry_reasons: ReasonsToRetryVoting {
+            has_certificate: false,
+            has_timely_receipt: true,
+            has_withdrawal_or_refusal: false,
+            is_past_grace: false,
+        },
     };
 
     fn may_state_for(
@@ -642,13 +663,16 @@ mod tests {
         let unsigned = PriorSignatures::default();
         assert_eq!(may_state_for(&unsigned, &CONTESTED, 2), Ok(()));
         assert!(matches!(may_state_for(&unsigned, &CONTESTED, 1), Err(RefusalToSign::FirstRound { .. })));
-        assert_eq!(may_state_for(&unsigned, &CONTESTED, 3), Err(NotNext { last: 1, asked: round(3) }));
-        let unknown = VotingRoundStatus { last: None, ..CONTESTED };
-        assert_eq!(may_state_for(&unsigned, &unknown, 2), Err(NotNext { last: 0, asked: round(2) }));
-        let third = VotingRoundStatus { last: Some(round(2)), ..CONTESTED };
+        assert_eq!(
+            may_state_for(&unsigned, &CONTESTED, 3),
+            Err(NotNextRound { last: 1, requested: round(3) })
+        );
+        let unknown = VotingRoundStatus { last_round: None, ..CONTESTED };
+        assert_eq!(may_state_for(&unsigned, &unknown, 2), Err(NotNextRound { last: 0, requested: round(2) }));
+        let third = VotingRoundStatus { last_round: Some(round(2)), ..CONTESTED };
         for promised in [2, 3, 4] {
             let signed = PriorSignatures { promised: Some(round(promised)), ..unsigned };
-            let refusal = RefusalToSign::Promised { promised: round(promised), asked: round(3) };
+            let refusal = RefusalToSign::Promised { promised: round(promised), requested: round(3) };
             assert_eq!(may_state_for(&signed, &third, 3), if promised < 3 { Ok(()) } else { Err(refusal) });
         }
     }
@@ -656,19 +680,22 @@ mod tests {
     #[test]
     fn a_statement_needs_a_timeout_and_a_reason_to_retry() {
         let unsigned = PriorSignatures::default();
-        let token = VotingRoundStatus { token: true, ..CONTESTED };
+        let token = VotingRoundStatus { has_token: true, ..CONTESTED };
         assert_eq!(may_state_for(&unsigned, &token, 2), Err(RefusalToSign::Decided));
         let waited = Span::from_millis(999);
-        let refusal = RefusalToSign::TooSoon { waited, patience: Span::from_seconds(1) };
-        assert_eq!(may_state_for(&unsigned, &VotingRoundStatus { waited, ..CONTESTED }, 2), Err(refusal));
-        let outlook = |outlook| VotingRoundStatus { outlook, ..CONTESTED };
+        let refusal = RefusalToSign::TooSoon { round_age: waited, timeout: Span::from_seconds(1) };
+        assert_eq!(
+            may_state_for(&unsigned, &VotingRoundStatus { round_age: waited, ..CONTESTED }, 2),
+            Err(refusal)
+        );
+        let outlook = |outlook| VotingRoundStatus { retry_reasons: outlook, ..CONTESTED };
         let none = ReasonsToRetryVoting::default();
-        assert_eq!(may_state_for(&unsigned, &outlook(none), 2), Err(RefusalToSign::NothingYet));
+        assert_eq!(may_state_for(&unsigned, &outlook(none), 2), Err(RefusalToSign::NoReasonToRetry));
         for some in [
-            ReasonsToRetryVoting { certified: true, ..none },
-            ReasonsToRetryVoting { receipt: true, ..none },
-            ReasonsToRetryVoting { answered: true, ..none },
-            ReasonsToRetryVoting { due: true, ..none },
+            ReasonsToRetryVoting { has_certificate: true, ..none },
+            ReasonsToRetryVoting { has_timely_receipt: true, ..none },
+            ReasonsToRetryVoting { has_withdrawal_or_refusal: true, ..none },
+            ReasonsToRetryVoting { is_past_grace: true, ..none },
         ] {
             assert_eq!(may_state_for(&unsigned, &outlook(some), 2), Ok(()));
         }
@@ -713,7 +740,7 @@ mod tests {
                     2 if share(&signed, &leaf, NO_ACKS).is_ok() => signatures.push(Signature::Shared(number)),
                     3 => {
                         let last = VotingRound::new(number);
-                        if may_state_for(&signed, &VotingRoundStatus { last, ..CONTESTED }, number + 1).is_ok() {
+                        if may_state_for(&signed, &VotingRoundStatus { last_round: last, ..CONTESTED }, number + 1).is_ok() {
                             promised = VotingRound::new(number + 1);
                             signatures.push(Signature::Stated(number + 1));
                         }

@@ -100,8 +100,8 @@ pub enum InvalidVoteReason {
          acknowledged mail outcome {found} of round {round}"
     )]
     NoLeaf { round: VotingRound, found: Digest },
-    #[error("{}", describe_equivocation(both))]
-    Equivocation { both: Box<[Signed<Vote>; 2]> },
+    #[error("{}", describe_equivocation(votes))]
+    Equivocation { votes: Box<[Signed<Vote>; 2]> },
 }
 
 impl InvalidVoteReason {
@@ -192,8 +192,8 @@ impl Tally {
     }
 
     /// The index of the leaf for this recorded outcome; `None` if this block does not have that leaf there.
-    pub fn place_of(&self, outcome: &RecordedMailOutcome) -> Option<usize> {
-        let leaf_index = outcome.place as usize;
+    pub fn leaf_index_of(&self, outcome: &RecordedMailOutcome) -> Option<usize> {
+        let leaf_index = outcome.leaf_index as usize;
         let leaf = self.block.leaves.get(leaf_index).filter(|_| self.block.sequence == outcome.sequence)?;
         let found = (leaf.exchange, leaf.round, leaf.verdict);
         (found == (outcome.exchange, outcome.round, outcome.verdict)).then_some(leaf_index)
@@ -227,7 +227,7 @@ impl Tally {
                 return Ok(false);
             }
             return Err(InvalidVoteReason::Equivocation {
-                both: Box::new([existing.vote.clone(), counted_vote.vote]),
+                votes: Box::new([existing.vote.clone(), counted_vote.vote]),
             });
         }
         let (expected, found) = (vote.ballot, self.ballot_root(&counted_vote.leaves));
@@ -297,19 +297,23 @@ impl Tally {
                 // The acknowledgements were verified before they were stored, so no error is expected.
                 let _ = self.acknowledge(view, signed);
             }
-            self.confirm(view, leaf_index);
+            self.mark_acknowledgements_stored(view, leaf_index);
         }
     }
 
     /// All leaves that a quorum has voted for, if any of their certificates is not stored yet.
-    pub fn unstored(&self, view: &View) -> Option<VoteBitmap> {
+    pub fn unstored_certificates(&self, view: &View) -> Option<VoteBitmap> {
         let certified = self.certified(view);
         (!self.stored_certificates.covers(&certified)).then_some(certified)
     }
 
     /// Marks the certificates of these leaves as stored, with the votes of `synced_tally`. Returns the newly stored
     /// leaves.
-    pub fn keep(&mut self, synced_tally: Self, certified_leaves: VoteBitmap) -> Vec<Leaf> {
+    pub fn mark_certificates_stored(
+        &mut self,
+        synced_tally: Self,
+        certified_leaves: VoteBitmap,
+    ) -> Vec<Leaf> {
         // This tally may have been evicted and reloaded during the write, and so lack the synced votes.
         for (member, counted_vote) in synced_tally.votes {
             self.votes.entry(member).or_insert(counted_vote);
@@ -328,7 +332,7 @@ impl Tally {
     }
 
     /// Those of `certified_leaves` whose certificates are not stored yet.
-    pub fn fresh(&self, certified_leaves: &VoteBitmap) -> Vec<(usize, &Leaf)> {
+    pub fn unstored_leaves(&self, certified_leaves: &VoteBitmap) -> Vec<(usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves
             .filter(|(leaf_index, _)| {
@@ -339,28 +343,28 @@ impl Tally {
 
     /// Whether everything that a share requires is stored, for every leaf that has not been superseded.
     pub fn is_complete(&self) -> bool {
-        self.pending().next().is_none()
+        self.pending_leaves().next().is_none()
     }
 
     /// The leaf at `leaf_index`, if everything that a share requires is stored: its certificate, and in a later round a
     /// quorum's acknowledgements.
-    pub fn releasable(&self, leaf_index: usize) -> Option<&Leaf> {
-        self.stored(leaf_index).filter(|leaf| {
+    pub fn releasable_leaf(&self, leaf_index: usize) -> Option<&Leaf> {
+        self.certified_leaf(leaf_index).filter(|leaf| {
             leaf.round == VotingRound::FIRST || self.stored_acknowledgements.contains(leaf_index)
         })
     }
 
     /// The leaves that lack a certificate or acknowledgements, and have not been superseded.
-    pub fn pending(&self) -> impl Iterator<Item = &Leaf> {
+    pub fn pending_leaves(&self) -> impl Iterator<Item = &Leaf> {
         let is_pending = |leaf_index: &usize| {
-            !self.superseded.contains(*leaf_index) && self.releasable(*leaf_index).is_none()
+            !self.superseded.contains(*leaf_index) && self.releasable_leaf(*leaf_index).is_none()
         };
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(move |(leaf_index, _)| is_pending(leaf_index)).map(|(_, leaf)| leaf)
     }
 
     /// The leaves of later rounds whose certificates are stored, but not yet a quorum's acknowledgements.
-    pub fn waiting(&self) -> impl Iterator<Item = (usize, &Leaf)> {
+    pub fn unacknowledged_leaves(&self) -> impl Iterator<Item = (usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(|(leaf_index, leaf)| {
             leaf.round > VotingRound::FIRST
@@ -371,7 +375,7 @@ impl Tally {
 
     /// Whether a leaf that has not been superseded is waiting for acknowledgements.
     pub fn lacks_acknowledgements(&self) -> bool {
-        self.waiting().any(|(leaf_index, _)| !self.superseded.contains(leaf_index))
+        self.unacknowledged_leaves().any(|(leaf_index, _)| !self.superseded.contains(leaf_index))
     }
 
     /// Marks the leaf at `leaf_index` as superseded by a later round of its exchange.
@@ -414,8 +418,7 @@ impl Tally {
         self.acknowledgements.values().flat_map(BTreeMap::values)
     }
 
-    /// How many acknowledgements of the leaf at `leaf_index` are stored.
-    pub fn confirmed(&self, leaf_index: usize) -> usize {
+    pub fn stored_acknowledgement_count(&self, leaf_index: usize) -> usize {
         if self.stored_acknowledgements.contains(leaf_index) {
             self.acknowledgements(leaf_index).count()
         } else {
@@ -424,7 +427,7 @@ impl Tally {
     }
 
     /// Marks the acknowledgements of the leaf at `leaf_index` as stored, if they form a quorum.
-    pub fn confirm(&mut self, view: &View, leaf_index: usize) {
+    pub fn mark_acknowledgements_stored(&mut self, view: &View, leaf_index: usize) {
         if self.acknowledgements(leaf_index).count() >= view.quorum().q() {
             self.stored_acknowledgements.insert(leaf_index);
         }
@@ -435,7 +438,7 @@ impl Tally {
     }
 
     /// The leaf at `leaf_index`, if its certificate is stored.
-    pub fn stored(&self, leaf_index: usize) -> Option<&Leaf> {
+    pub fn certified_leaf(&self, leaf_index: usize) -> Option<&Leaf> {
         self.block.leaves.get(leaf_index).filter(|_| self.stored_certificates.contains(leaf_index))
     }
 
@@ -462,7 +465,7 @@ impl Tally {
     }
 
     /// The votes for the leaf at `leaf_index`, each with the proof that its ballot has the leaf.
-    pub fn voted(&self, leaf_index: usize) -> Vec<VerdictVote> {
+    pub fn verdict_votes(&self, leaf_index: usize) -> Vec<VerdictVote> {
         let Some(leaf) = self.block.leaves.get(leaf_index) else { return Vec::new() };
         let votes_for_leaf =
             self.votes.values().filter(|counted_vote| counted_vote.leaves.contains(leaf_index));
@@ -474,7 +477,7 @@ impl Tally {
     }
 
     /// The indexes of the members whose votes are missing.
-    pub fn missing(&self, view: &View) -> Vec<u16> {
+    pub fn missing_voters(&self, view: &View) -> Vec<u16> {
         (0..view.quorum().n() as u16).filter(|member_index| !self.votes.contains_key(member_index)).collect()
     }
 

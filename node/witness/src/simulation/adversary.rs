@@ -65,11 +65,11 @@ impl Run<'_> {
     pub(super) fn offer_snapshot(&mut self, member: usize) {
         let (storage, world) = (self.members[member].storage.clone(), &self.inputs.world);
         let branch = self.random.gen_range(0..=usize::from(self.faults.fork));
-        let sequence = storage.last() + self.random.gen_range(1..4);
+        let sequence = storage.last_applied() + self.random.gen_range(1..4);
         let Some(block) = self.logs.block(branch, sequence) else { return };
         let root = |branch, sequence| self.logs.block(branch, sequence).as_ref().map(MerkleRootAtEntry::from);
-        let is_fork =
-            (1..=storage.last()).any(|sequence| root(branch, sequence) != root(storage.branch(), sequence));
+        let is_fork = (1..=storage.last_applied())
+            .any(|sequence| root(branch, sequence) != root(storage.branch(), sequence));
         let byzantine_vote = world.ballot(BYZANTINE, &block, &VoteBitmap::none(block.leaves.len()), 1);
         let votes: Vec<_> =
             self.network.votes_on(sequence).map(|(_, vote)| vote.clone()).chain([byzantine_vote]).collect();

@@ -17,7 +17,7 @@ use crate::ledger::AppliedEntryRecord;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::signing::engine::DurableWrite;
 use crate::signing::persistent_state::{
-    QuorumCertificateLocation, ReceiptArrivalRecord, StoredPaxosPromise, name,
+    QuorumCertificateLocation, ReceiptArrivalRecord, StoredPaxosPromise, digest_of_block,
 };
 use crate::signing::safety_rules::MerkleTreeHead;
 use crate::signing::vote_tally::{self, CountedVote, VoteBitmap};
@@ -62,9 +62,9 @@ impl Disk {
     /// Applies `write` in the same way as the witness store.
     pub(super) fn write(&mut self, write: &DurableWrite) {
         match write {
-            DurableWrite::Ballots { choices, receipts, .. } => {
+            DurableWrite::Ballots { ballots: choices, receipts, .. } => {
                 for (exchange, seen) in receipts {
-                    let receipt = ReceiptArrivalRecord { seen: *seen, signed: None };
+                    let receipt = ReceiptArrivalRecord { seen_at: *seen, nro_and_nrr: None };
                     self.receipts.entry(*exchange).or_insert(receipt);
                 }
                 for (block, leaves) in choices {
@@ -80,16 +80,16 @@ impl Disk {
                     }
                 }
             }
-            DurableWrite::Certificates { tallies, vouched: checkpoint } => {
+            DurableWrite::Certificates { tallies, checkpoint } => {
                 for (tally, certified) in tallies {
                     let block = tally.block();
-                    let (sequence, entry) = (block.sequence, name(block));
-                    for (leaf_index, leaf) in tally.fresh(certified) {
+                    let (sequence, entry) = (block.sequence, digest_of_block(block));
+                    for (leaf_index, leaf) in tally.unstored_leaves(certified) {
                         let location = QuorumCertificateLocation {
                             round: leaf.round,
                             sequence,
-                            entry,
-                            place: leaf_index as u32,
+                            block_digest: entry,
+                            leaf_index: leaf_index as u32,
                         };
                         self.certificate_locations.insert((leaf.exchange, leaf.round), location);
                     }
@@ -98,27 +98,29 @@ impl Disk {
                 }
                 self.checkpoint = self.checkpoint.max(checkpoint.unwrap_or_default());
             }
-            DurableWrite::Acknowledged { fresh, .. } => {
+            DurableWrite::Acknowledged { newly_acknowledged: fresh, .. } => {
                 for leaf in fresh {
                     self.number += 1;
                     self.acknowledged.insert((leaf.exchange, leaf.round), (self.number, leaf.hash()));
                 }
             }
-            DurableWrite::Quorums(quorums) => {
+            DurableWrite::AcknowledgementQuorums(quorums) => {
                 for (outcome, acknowledgements) in quorums {
                     self.acknowledgement_quorums
                         .insert((outcome.exchange, outcome.round), acknowledgements.clone());
                 }
             }
-            DurableWrite::Statement { exchange, round, stated, .. } => {
+            DurableWrite::Statement { exchange, round, promise: stated, .. } => {
                 self.number += 1;
                 self.promised.insert(*exchange, *round);
                 self.statements.insert(
                     (*exchange, *round),
-                    StoredPaxosPromise { number: self.number, ..stated.clone() },
+                    StoredPaxosPromise { signature_number: self.number, ..stated.clone() },
                 );
             }
-            DurableWrite::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
+            DurableWrite::RolledBack { own_counter: own, reported_counter: found } => {
+                self.rolled_back = Some((*own, *found))
+            }
         }
     }
 
@@ -157,7 +159,7 @@ impl Disk {
     /// Asserts that `write` has no new first-round vote for an entry that this member saw outside the permitted skew,
     /// or for the expiry of a mail whose receipt it has seen.
     pub(super) fn check_arrival_times(&self, log: usize, write: &DurableWrite, skew: Span) {
-        let DurableWrite::Ballots { choices, .. } = write else { return };
+        let DurableWrite::Ballots { ballots: choices, .. } = write else { return };
         for (block, leaves) in choices {
             for leaf in ballot_leaves(block, leaves).filter(|leaf| leaf.round == VotingRound::FIRST) {
                 if self.voted.get(&(leaf.exchange, leaf.round)) == Some(&leaf.hash()) {

@@ -64,7 +64,7 @@ impl ForkedLogs {
         entries.push(Entry::parse(&entry).unwrap());
         for revocation in &ledger.blocks.last().unwrap().revocations {
             let certificate = ApprovedRevocation::parse(revocation).unwrap().revocation().certificate;
-            let dated = DatedRevocation { since: time, approved: revocation.clone().into() };
+            let dated = DatedRevocation { revoked_at: time, approved: revocation.clone().into() };
             revocations.push((ledger.state.sequence, certificate, dated));
         }
         for leaf in &ledger.blocks.last().unwrap().leaves {
@@ -79,7 +79,7 @@ impl ForkedLogs {
             for record in rounds.values_mut().flatten().filter(|record| record.dropped.is_none()) {
                 let time = ledger.blocks[record.sequence as usize - 1].time.max(record.leaf.time);
                 if is_erasable(time, world.view.parameters().retention, now) {
-                    *record = record.clone().drop_bytes(now);
+                    *record = record.clone().without_evidence(now);
                 }
             }
         }

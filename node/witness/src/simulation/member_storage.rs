@@ -26,8 +26,8 @@ use crate::epoch::tenure::{InheritedMailStatus, Tenure};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::signing::engine::{SigningDisabledError, Storage};
 use crate::signing::persistent_state::{
-    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord,
-    StoredPaxosPromise, name,
+    PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord, StoredBallot,
+    StoredPaxosPromise, digest_of_block,
 };
 use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use crate::signing::vote_tally::CountedVote;
@@ -57,7 +57,7 @@ impl MemberStorage {
 
     /// Loses all that is not synced, and the ledger's last `lost_entries`.
     pub(super) fn crash(&mut self, lost_entries: u64) {
-        let applied = self.last().saturating_sub(lost_entries).max(self.taken());
+        let applied = self.last_applied().saturating_sub(lost_entries).max(self.last_snapshot_sequence());
         self.0.borrow_mut().applied = applied;
         let disabled_rule = self.disabled_rule();
         self.1 = self.disk(|disk| {
@@ -72,7 +72,7 @@ impl MemberStorage {
         }
         synced_revocations
             .into_iter()
-            .for_each(|(certificate, it)| self.revocations().keep(certificate, it.approved));
+            .for_each(|(certificate, it)| self.revocations().mark_synced(certificate, it.approved));
         self.revocations().mark_confirmations_synced();
     }
 
@@ -89,9 +89,9 @@ impl MemberStorage {
                 return true;
             }
             self.disk(|disk| disk.epoch.synced_revocations.insert(certificate, logged.clone()));
-            self.revocations().keep(certificate, logged.approved);
+            self.revocations().mark_synced(certificate, logged.approved);
         }
-        self.revocations().durable(&certificate).is_some()
+        self.revocations().synced_revocation(&certificate).is_some()
     }
 
     /// The same disk, for a member that does not know when its epoch began.
@@ -131,9 +131,11 @@ impl MemberStorage {
 
     /// The state that this member has imported for an exchange; `None` before the import.
     pub(super) fn imported_state(&self, exchange: &ExchangeId) -> Option<PreviousEpochMailState> {
-        let since = self.disk(|disk| disk.epoch.completion).or(self.1.blank.borrow().get(exchange).copied());
-        let since = since.or(self.is_disabled(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
-        self.inherited(exchange).unwrap().or(since.map(PreviousEpochMailState::nothing))
+        let unknown_until =
+            self.disk(|disk| disk.epoch.completion).or(self.1.blank.borrow().get(exchange).copied());
+        let unknown_until =
+            unknown_until.or(self.is_disabled(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
+        self.inherited_state(exchange).unwrap().or(unknown_until.map(PreviousEpochMailState::blank))
     }
 
     pub(super) fn level(&self, view: &View) -> FeatureLevel {
@@ -228,7 +230,7 @@ impl Storage for MemberStorage {
         &self.1.revocations
     }
 
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+    fn inherited_status(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
         if !self.tenure().has_closings() {
             return InheritedMailStatus::Unknown;
         }
@@ -238,16 +240,20 @@ impl Storage for MemberStorage {
         {
             imported_state.certificate = None;
         }
-        closing::status(imported_state, Some(self.disk(|disk| disk.epoch.history.has(exchange))), created)
+        closing::inherited_status(
+            imported_state,
+            Some(self.disk(|disk| disk.epoch.history.has(exchange))),
+            created,
+        )
     }
 
-    fn inherited(&self, exchange: &ExchangeId) -> ReadResult<Option<PreviousEpochMailState>> {
+    fn inherited_state(&self, exchange: &ExchangeId) -> ReadResult<Option<PreviousEpochMailState>> {
         let mut state = self.disk(|disk| disk.epoch.inherited.get(exchange).cloned());
         if let Some(state) = &mut state
-            && state.voted.is_some_and(is_direct)
+            && state.voted_round.is_some_and(is_direct)
             && self.is_disabled(DisabledSafetyRule::InheritedDirectRounds)
         {
-            state.voted = VotingRound::new(first_round().get() - 1);
+            state.voted_round = VotingRound::new(first_round().get() - 1);
         }
         Ok(state)
     }
@@ -261,31 +267,31 @@ impl Storage for MemberStorage {
         Ok(self.rounds(exchange)?.pop())
     }
 
-    fn all_left(&self) -> ReadResult<Vec<ExchangeId>> {
+    fn exchanges_with_saved_evidence(&self) -> ReadResult<Vec<ExchangeId>> {
         let logs = &self.0.borrow().logs;
         Ok((0..BRANCHES).flat_map(|branch| logs.exchanges(branch)).collect())
     }
 
     fn bundle_evidence(&self, exchange: &ExchangeId) -> ReadResult<Vec<ClientCommand>> {
         Ok(self.disk(|disk| {
-            let bundles = disk.bundles.get(exchange).into_iter().flatten().map(|(_, it)| it.demand());
+            let bundles = disk.bundles.get(exchange).into_iter().flatten().map(|(_, it)| it.command());
             bundles.chain(disk.direct_evidence.get(exchange).into_iter().flatten()).cloned().collect()
         }))
     }
 
-    fn number(&self) -> ReadResult<u64> {
+    fn signature_counter(&self) -> ReadResult<u64> {
         Ok(self.disk(|disk| disk.number))
     }
 
-    fn log(&self) -> ReadResult<Option<MerkleTreeHead>> {
+    fn longest_signed_log(&self) -> ReadResult<Option<MerkleTreeHead>> {
         Ok(self.disk(|disk| disk.log).filter(|_| !self.is_disabled(DisabledSafetyRule::LongerLog)))
     }
 
-    fn last_chosen(&self) -> ReadResult<u64> {
+    fn last_voted_sequence(&self) -> ReadResult<u64> {
         Ok(self.disk(|disk| disk.ballots.keys().last().copied().unwrap_or_default()))
     }
 
-    fn latest_ballot(&self) -> ReadResult<Timestamp> {
+    fn latest_ballot_time(&self) -> ReadResult<Timestamp> {
         Ok(self.disk(|disk| disk.latest_ballot).unwrap_or(Timestamp::EPOCH))
     }
 
@@ -296,20 +302,20 @@ impl Storage for MemberStorage {
             .unwrap_or(Timestamp::EPOCH))
     }
 
-    fn chose(&self, sequence: u64) -> ReadResult<Option<bool>> {
+    fn has_nonempty_ballot(&self, sequence: u64) -> ReadResult<Option<bool>> {
         let chose = self.disk(|disk| disk.ballots.get(&sequence).map(|(_, leaves, ..)| !leaves.is_empty()));
         Ok(chose.filter(|_| !self.is_disabled(DisabledSafetyRule::Votes)))
     }
 
-    fn chosen(&self, block: &AppliedEntryRecord) -> ReadResult<Option<PersistedVoteBatch>> {
+    fn own_ballot(&self, block: &AppliedEntryRecord) -> ReadResult<Option<StoredBallot>> {
         let stored_ballot = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
         Ok(stored_ballot.and_then(|(number, leaves, ballot, log)| {
             (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
-            PersistedVoteBatch::of(block, number, leaves, ballot, Some(log))
+            StoredBallot::of(block, number, leaves, ballot, Some(log))
         }))
     }
 
-    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<PriorSignatures> {
+    fn prior_signatures(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<PriorSignatures> {
         let key = (*exchange, round);
         let signed = self.disk(|disk| PriorSignatures {
             voted: disk.voted.get(&key).copied(),
@@ -323,20 +329,30 @@ impl Storage for MemberStorage {
         })
     }
 
-    fn all_promised(&self) -> ReadResult<Vec<ExchangeId>> {
+    fn promised_exchanges(&self) -> ReadResult<Vec<ExchangeId>> {
         Ok(self.disk(|disk| disk.promised.keys().copied().collect()))
     }
 
-    fn stated(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<Option<StoredPaxosPromise>> {
+    fn stored_promise(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> ReadResult<Option<StoredPaxosPromise>> {
         Ok(self.disk(|disk| disk.statements.get(&(*exchange, round)).cloned()))
     }
 
-    fn acknowledged(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<Option<(u64, Digest)>> {
+    fn acknowledged_leaf(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> ReadResult<Option<(u64, Digest)>> {
         Ok(self.disk(|disk| disk.acknowledged.get(&(*exchange, round)).copied()))
     }
 
     fn votes(&self, block: &AppliedEntryRecord) -> ReadResult<Vec<CountedVote>> {
-        Ok(self.disk(|disk| disk.votes.get(&(block.sequence, name(block))).cloned().unwrap_or_default()))
+        Ok(self.disk(|disk| {
+            disk.votes.get(&(block.sequence, digest_of_block(block))).cloned().unwrap_or_default()
+        }))
     }
 
     fn checkpoint_votes(&self, _: &AppliedEntryRecord) -> ReadResult<Vec<CountedVote>> {
@@ -352,7 +368,7 @@ impl Storage for MemberStorage {
             .disk(|disk| disk.acknowledgement_quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
     }
 
-    fn held(&self, exchange: &ExchangeId) -> ReadResult<Option<QuorumCertificateLocation>> {
+    fn certificate_location(&self, exchange: &ExchangeId) -> ReadResult<Option<QuorumCertificateLocation>> {
         let highest_location = |disk: &mut Disk| {
             let all = disk.certificate_locations.range((*exchange, VotingRound::FIRST)..);
             all.take_while(|((id, _), _)| id == exchange).last().map(|(_, location)| *location)
@@ -367,7 +383,7 @@ impl Storage for MemberStorage {
         }))
     }
 
-    fn left_block(&self, sequence: u64, entry: &Digest) -> ReadResult<Option<AppliedEntryRecord>> {
+    fn saved_block(&self, sequence: u64, entry: &Digest) -> ReadResult<Option<AppliedEntryRecord>> {
         Ok(self.disk(|disk| disk.blocks.get(&(sequence, *entry)).cloned()))
     }
 
@@ -376,7 +392,7 @@ impl Storage for MemberStorage {
         Ok(receipt.filter(|_| !self.is_disabled(DisabledSafetyRule::Receipts)))
     }
 
-    fn left(&self, exchange: &ExchangeId) -> ReadResult<Vec<ClientCommand>> {
+    fn saved_evidence(&self, exchange: &ExchangeId) -> ReadResult<Vec<ClientCommand>> {
         // A member has saved the evidence of the branch that it truncated.
         let local = self.0.borrow();
         let (logs, truncated) = (local.logs.branches(), &local.disk.truncated_entries);
@@ -397,7 +413,7 @@ impl Storage for MemberStorage {
         Ok(0)
     }
 
-    fn heard(&self) -> ReadResult<BTreeMap<KeyId, u64>> {
+    fn counters_at_truncation(&self) -> ReadResult<BTreeMap<KeyId, u64>> {
         Ok(BTreeMap::new())
     }
 
@@ -409,18 +425,18 @@ impl Storage for MemberStorage {
     ) -> Result<bool, Self::Error> {
         let logged = RevocationsInForce::default();
         logged.set(self.logged_revocations(), true);
-        Ok(logged.forbid(verdict, nro.bytes(), evidence).is_some())
+        Ok(logged.find_revoked(verdict, nro.bytes(), evidence).is_some())
     }
 
     fn edition(&self) -> u64 {
         self.0.borrow().edition
     }
 
-    fn last(&self) -> u64 {
+    fn last_applied(&self) -> u64 {
         self.0.borrow().applied
     }
 
-    fn taken(&self) -> u64 {
+    fn last_snapshot_sequence(&self) -> u64 {
         self.0.borrow().snapshot_end
     }
 
@@ -459,7 +475,7 @@ impl Storage for MemberStorage {
         self.read_branch(|branch, _| branch.entries.get(index.checked_sub(1)? as usize).cloned())
     }
 
-    fn beyond(&self) -> u64 {
+    fn last_conflicting_sequence(&self) -> u64 {
         0
     }
 

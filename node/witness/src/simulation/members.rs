@@ -199,10 +199,10 @@ impl HonestMember {
             identity: Arc::new(world.identities[index].clone().into()),
         };
         let rebuilder =
-            SignedMessageRebuilder { member, facts: storage.clone(), recent_trees: Default::default() };
+            SignedMessageRebuilder { member, storage: storage.clone(), recent_trees: Default::default() };
         let now = ClockReading { instant: start, clock: after(0) };
         let mut engine =
-            SigningEngine::new(rebuilder.clone(), SigningState::Open, MAX_INCOMPLETE_TALLIES, now);
+            SigningEngine::new(rebuilder.clone(), SigningState::Enabled, MAX_INCOMPLETE_TALLIES, now);
         for other in (0..world.identities.len() as u16).filter(|other| usize::from(*other) != index) {
             engine.on_rollback_reply(other, None).unwrap();
         }
@@ -232,15 +232,15 @@ impl HonestMember {
     /// crashes.
     pub(super) fn work(&mut self, clock: u64, max_entries: usize, crash: Option<u32>, network: &mut Network) {
         let now = self.now(clock);
-        self.engine.at(now);
+        self.engine.set_time(now);
         self.storage.apply(max_entries, now.clock);
         self.steps_until_crash = crash;
-        let last = self.storage.last();
-        if self.engine.is_waiting() && !self.count_early_votes(last, 0..0, network) {
+        let last = self.storage.last_applied();
+        if self.engine.is_checking_rollback() && !self.count_early_votes(last, 0..0, network) {
             return self.restart(clock, false, network);
         }
-        while !self.engine.is_waiting() && self.next_sequence <= last {
-            let next = self.engine.skip(self.next_sequence, last);
+        while !self.engine.is_checking_rollback() && self.next_sequence <= last {
+            let next = self.engine.skip_entries(self.next_sequence, last);
             let end = self.engine.vote(next, last).unwrap();
             if !self.sync(network) {
                 return self.restart(clock, false, network);
@@ -256,9 +256,9 @@ impl HonestMember {
 
     fn count_early_votes(&mut self, last: u64, voted: Range<u64>, network: &mut Network) -> bool {
         let mut sequences: Vec<u64> = voted.collect();
-        for (from, received) in self.engine.take_early(last) {
+        for (from, received) in self.engine.take_early_votes(last) {
             sequences.push(received.vote.payload().sequence);
-            self.engine.count(from, received).unwrap();
+            self.engine.count_vote(from, received).unwrap();
         }
         self.engine.certify(sequences);
         self.sync(network)
@@ -274,7 +274,7 @@ impl HonestMember {
             if self.storage.is_disabled(DisabledSafetyRule::Sync) {
                 let disk = self.storage.disk(|disk| disk.clone());
                 self.storage.disk(|disk| disk.write(write.content()));
-                self.engine.synced(write).unwrap();
+                self.engine.on_synced(write).unwrap();
                 self.send(network);
                 if self.crashes_now() {
                     self.storage.disk(|current| *current = disk);
@@ -290,7 +290,7 @@ impl HonestMember {
             if self.crashes_now() {
                 return false;
             }
-            self.engine.synced(write).unwrap();
+            self.engine.on_synced(write).unwrap();
             self.send(network);
         }
         self.send(network);
@@ -298,7 +298,7 @@ impl HonestMember {
     }
 
     fn check_leaf_dates(&self, write: &DurableWrite) {
-        let DurableWrite::Ballots { choices, .. } = write else { return };
+        let DurableWrite::Ballots { ballots: choices, .. } = write else { return };
         let latest_time = self.engine.now.clock.plus(self.world.view.parameters().skew);
         for (block, leaves) in
             choices.iter().filter(|_| !self.storage.is_disabled(DisabledSafetyRule::LeafTime))
@@ -312,7 +312,7 @@ impl HonestMember {
     }
 
     fn record_own_votes(&self, write: &DurableWrite, network: &mut Network) {
-        if let DurableWrite::Ballots { choices, .. } = write {
+        if let DurableWrite::Ballots { ballots: choices, .. } = write {
             for (block, _) in choices {
                 let own = self.rebuilder.own_vote(block).unwrap();
                 own.iter().for_each(|own| network.record(&own.into()));
@@ -334,18 +334,18 @@ impl HonestMember {
     fn send(&mut self, network: &mut Network) {
         for message in self.engine.take_messages() {
             match message {
-                OutgoingMessage::Cast(votes) => {
+                OutgoingMessage::Votes(votes) => {
                     for vote in votes {
                         network.send_all(self.index, &InFlightMessage::vote(vote));
                     }
                 }
-                OutgoingMessage::Acknowledge(all) => {
+                OutgoingMessage::Acknowledgements(all) => {
                     all.into_iter().for_each(|acknowledgement| {
                         network.send_all(self.index, &InFlightMessage::acknowledgement(acknowledgement))
                     });
                 }
-                OutgoingMessage::Ask(sequence) => self.vote_requests.push(sequence),
-                OutgoingMessage::Note { signer, number, bytes } => {
+                OutgoingMessage::RequestVotes(sequence) => self.vote_requests.push(sequence),
+                OutgoingMessage::RecordSignature { signer, signature_number: number, bytes } => {
                     self.storage.disk(|disk| disk.record_signature(signer, number, bytes));
                 }
                 _ => {}
@@ -361,12 +361,12 @@ impl HonestMember {
         }
         // The clock serves as a random number that the seed determines.
         self.storage.crash([0, 0, 1, 3][clock as usize % 4]);
-        self.rebuilder.facts = self.storage.clone();
+        self.rebuilder.storage = self.storage.clone();
         self.old_disk = self.storage.disk(|disk| disk.clone());
         let now = self.now(clock);
         let state = match self.storage.disk(|disk| disk.rolled_back()) {
-            Some((own, found)) => SigningState::RolledBack { own, found },
-            None => SigningState::Open,
+            Some((own, found)) => SigningState::RolledBack { own_counter: own, reported_counter: found },
+            None => SigningState::Enabled,
         };
         self.engine = SigningEngine::new(self.rebuilder.clone(), state, MAX_INCOMPLETE_TALLIES, now);
         self.steps_until_crash = None;
@@ -385,7 +385,7 @@ impl HonestMember {
     }
 
     pub(super) const fn is_waiting(&self) -> bool {
-        self.engine.is_waiting()
+        self.engine.is_checking_rollback()
     }
 
     /// Handles `other`'s reply to the rollback check: the newest message that it has from this member.
@@ -396,7 +396,7 @@ impl HonestMember {
         latest: Option<&[u8]>,
         network: &mut Network,
     ) {
-        self.engine.at(self.now(clock));
+        self.engine.set_time(self.now(clock));
         let latest = latest.filter(|_| !self.storage.is_disabled(DisabledSafetyRule::RollbackCheck));
         if self.engine.on_rollback_reply(other as u16, latest).unwrap() {
             let sequences = self.engine.add_own_votes().unwrap();
@@ -433,20 +433,20 @@ impl HonestMember {
     }
 
     pub(super) fn receive(&mut self, clock: u64, message: InFlightMessage, network: &mut Network) {
-        self.engine.at(self.now(clock));
+        self.engine.set_time(self.now(clock));
         let from = message.from as u16;
         match message.content {
             Content::Vote(received) => {
                 let latest = network.max_delivered.entry(*received.vote.signer()).or_default();
                 *latest = received.vote.payload().number.max(*latest);
                 let sequence = received.vote.payload().sequence;
-                if self.engine.count(from, received).unwrap() == AddVoteResult::New {
+                if self.engine.count_vote(from, received).unwrap() == AddVoteResult::New {
                     self.engine.certify([sequence]);
                 }
             }
             Content::Acknowledgement(acknowledgement) => {
                 let quorum = self.engine.count_acknowledgement(from, acknowledgement).unwrap().ok().flatten();
-                self.engine.keep_quorums(quorum.into_iter().collect());
+                self.engine.store_acknowledgement_quorums(quorum.into_iter().collect());
             }
         }
         self.sync(network);
@@ -459,8 +459,8 @@ impl HonestMember {
         exchange: &ExchangeId,
         network: &mut Network,
     ) -> Option<Verdict> {
-        self.engine.at(self.now(clock));
-        let released = self.engine.release_any(exchange).ok().map(|(verdict, _)| verdict);
+        self.engine.set_time(self.now(clock));
+        let released = self.engine.release_share(exchange).ok().map(|(verdict, _)| verdict);
         self.sync(network);
         released
     }
@@ -472,9 +472,9 @@ impl HonestMember {
         exchange: &ExchangeId,
         last: VotingRound,
     ) -> String {
-        self.engine.at(self.now(clock));
-        let (share, state) = (self.engine.release_any(exchange), self.engine.state().clone());
-        let statement = self.engine.state_round(exchange, last.next().unwrap());
+        self.engine.set_time(self.now(clock));
+        let (share, state) = (self.engine.release_share(exchange), self.engine.state().clone());
+        let statement = self.engine.promise_round(exchange, last.next().unwrap());
         format!("member {} is {state:?}; share: {share:?}; statement: {statement:?}", self.index)
     }
 
@@ -484,7 +484,7 @@ impl HonestMember {
 
     pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, command: &ClientCommand) {
         let signed = command.evidence.clone().map(|nrr| (command.nro.clone(), nrr));
-        let receipt = ReceiptArrivalRecord { seen: self.now(clock).clock, signed };
+        let receipt = ReceiptArrivalRecord { seen_at: self.now(clock).clock, nro_and_nrr: signed };
         self.storage.disk(|disk| disk.see_receipt(exchange, receipt));
     }
 
@@ -497,12 +497,12 @@ impl HonestMember {
         crash: Option<u32>,
         network: &mut Network,
     ) -> Option<Signed<RoundChangeStatement>> {
-        self.engine.at(self.now(clock));
+        self.engine.set_time(self.now(clock));
         if self.storage.is_disabled(DisabledSafetyRule::Statements) {
             self.storage.disk(|disk| disk.forget_statement(exchange, round));
         }
         self.steps_until_crash = crash;
-        let result = self.engine.state_round(exchange, round);
+        let result = self.engine.promise_round(exchange, round);
         if !self.sync(network) {
             self.restart(clock, false, network);
             return None;
@@ -518,12 +518,12 @@ impl HonestMember {
 
     /// Runs the member's periodic maintenance. Returns the entries for which it requests votes.
     pub(super) fn run_maintenance(&mut self, clock: u64, network: &mut Network) -> Vec<u64> {
-        self.engine.at(self.now(clock));
-        self.engine.drop_those_of_earlier_epochs().unwrap();
-        let unacknowledged = self.engine.unacknowledged();
+        self.engine.set_time(self.now(clock));
+        self.engine.drop_leaves_decided_elsewhere().unwrap();
+        let unacknowledged = self.engine.unacknowledged_entries();
         self.engine.acknowledge(unacknowledged).unwrap();
         self.sync(network);
-        self.engine.repair();
+        self.engine.request_missing_votes();
         self.send(network);
         std::mem::take(&mut self.vote_requests)
     }
@@ -536,9 +536,9 @@ impl HonestMember {
         sequence: u64,
         network: &mut Network,
     ) {
-        self.engine.at(self.now(clock));
-        let Some(block) = self.rebuilder.facts.block(sequence).unwrap() else { return };
-        let tally = self.engine.held_tally(&block);
+        self.engine.set_time(self.now(clock));
+        let Some(block) = self.rebuilder.storage.block(sequence).unwrap() else { return };
+        let tally = self.engine.loaded_tally(&block);
         let mut tally =
             tally.unwrap_or_else(|| self.rebuilder.tally(block.clone(), self.engine.may_sign()).unwrap());
         if self.engine.may_sign()

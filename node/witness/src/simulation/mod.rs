@@ -325,7 +325,7 @@ impl<'s> Run<'s> {
         let (view, now) = (&world.view, self.time());
         let opening = match queried_members.first().filter(|leader| !self.is_byzantine(**leader)) {
             Some(leader) => {
-                self.members[*leader].rebuilder.next_round(exchange, last, &collected, now).unwrap()
+                self.members[*leader].rebuilder.next_round_opening(exchange, last, &collected, now).unwrap()
             }
             None => round_opening::assemble(view, exchange, last, &collected, now),
         };

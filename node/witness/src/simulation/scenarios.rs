@@ -8,7 +8,7 @@ use fairpost_proto::log_entry::Command;
 use super::disabled_rules::DisabledSafetyRule;
 use super::members::{HonestMember, MAX_INCOMPLETE_TALLIES};
 use super::{BYZANTINE, FEW_EXCHANGES, Faults, MEMBERS, Run, RunInputs};
-use crate::denial::Doubt;
+use crate::denial::DenialObstacle;
 use crate::epoch::closing::Closing;
 use crate::epoch::revocations::{DatedRevocation, RevocationList};
 use crate::epoch::tenure::EpochEndTime;
@@ -167,7 +167,7 @@ fn a_postdated_inherited_receipt_delays_no_release() {
     let (mut run, first) = (exact_clock_run(&inputs, None), inputs.exchanges[0]);
     let command = inputs.commands[&(1, Verdict::Released)].clone();
     let signed = command.evidence.map(|nrr| (command.nro, nrr));
-    let receipt = ReceiptArrivalRecord { seen: after(LIFETIME - 1), signed };
+    let receipt = ReceiptArrivalRecord { seen_at: after(LIFETIME - 1), nro_and_nrr: signed };
     for member in &run.members {
         member.storage.disk(|disk| disk.see_receipt(&first, receipt.clone()));
     }
@@ -238,13 +238,13 @@ fn a_frozen_member_gets_no_permit() {
     run.withdraw_first_mail(&[]);
     let (HonestMember { engine, storage, .. }, first) = (&mut run.members[0], &inputs.exchanges[0]);
     let closing = |engine: &SigningEngine<_>| {
-        engine.closing(first, None, Some(PreviousEpochMailState::nothing(Timestamp::EPOCH))).unwrap()
+        engine.closing(first, None, Some(PreviousEpochMailState::blank(Timestamp::EPOCH))).unwrap()
     };
-    storage.tenure().end(EpochEndTime { with: Timestamp::MAX, is_agreed: true });
-    assert!(engine.release_any(first).is_ok() && engine.freeze());
-    assert!(engine.release_any(first).is_err());
+    storage.tenure().set_end(EpochEndTime { last_creation_time: Timestamp::MAX, is_agreed: true });
+    assert!(engine.release_share(first).is_ok() && engine.freeze());
+    assert!(engine.release_share(first).is_err());
     assert!(closing(engine).is_none(), "a crash would lift the freeze");
-    storage.tenure().freeze_synced();
+    storage.tenure().mark_freeze_synced();
     assert!(!closing(engine).unwrap().certificate.is_empty(), "the earlier permit may still be used");
 }
 
@@ -259,12 +259,12 @@ fn a_closing_takes_lost_evidence_from_the_raft_log() {
     let (member, exchange) = (&mut run.members[0], inputs.exchanges[0]);
     let closing = |engine: &SigningEngine<_>| {
         engine
-            .closing(&exchange, None, Some(PreviousEpochMailState::nothing(Timestamp::EPOCH)))
+            .closing(&exchange, None, Some(PreviousEpochMailState::blank(Timestamp::EPOCH)))
             .unwrap()
             .unwrap()
     };
     assert!(member.rebuilder.evidence(&exchange).unwrap().is_empty());
-    assert!(member.rebuilder.has_any_since(Timestamp::MAX, Span::from_seconds(0)).unwrap());
+    assert!(member.rebuilder.may_have_voted_since(Timestamp::MAX, Span::from_seconds(0)).unwrap());
     let withdrawal = Command::from(inputs.commands[&(1, Verdict::Withdrawn)].clone());
     assert_eq!(closing(&member.engine).evidence, [withdrawal.to_bytes()]);
 
@@ -272,7 +272,7 @@ fn a_closing_takes_lost_evidence_from_the_raft_log() {
     let token = inputs.world.token(&exchange, Verdict::Withdrawn).to_bytes();
     member.storage.disk(|disk| disk.tokens.insert((exchange, Verdict::Withdrawn), token));
     let later = member.now(run.clock + inputs.world.view.parameters().retention.millis() + 60_000);
-    member.engine.at(later);
+    member.engine.set_time(later);
     let Closing { record, evidence, .. } = closing(&member.engine);
     let record = VerdictRecord::parse(&record).unwrap();
     record.verify_except_token(&inputs.world.view, later.clock).unwrap();
@@ -289,14 +289,14 @@ fn nothing_overtakes_an_unsynced_ballot() {
     let (HonestMember { engine, storage, .. }, second_round) =
         (&mut run.members[0], VotingRound::new(2).unwrap());
     storage.apply(1, now.clock);
-    engine.at(now);
+    engine.set_time(now);
     engine.vote(2, 2).unwrap();
     let write = engine.take_write().unwrap();
     assert!(engine.take_messages().is_empty() && engine.vote(2, 2).is_err());
-    assert!(engine.state_round(&inputs.exchanges[0], second_round).is_err() && !engine.freeze());
+    assert!(engine.promise_round(&inputs.exchanges[0], second_round).is_err() && !engine.freeze());
     storage.disk(|disk| disk.write(write.content()));
-    engine.synced(write).unwrap();
-    assert!(engine.state_round(&inputs.exchanges[0], second_round).is_ok() && engine.freeze());
+    engine.on_synced(write).unwrap();
+    assert!(engine.promise_round(&inputs.exchanges[0], second_round).is_ok() && engine.freeze());
 }
 
 #[test]
@@ -304,12 +304,22 @@ fn a_member_that_may_have_lost_state_denies_no_verdict() {
     let inputs = RunInputs::new(FEW_EXCHANGES);
     let mut run = exact_clock_run(&inputs, None);
     run.withdraw_first_mail(&[]);
-    run.members[1].storage.tenure().forget();
+    run.members[1].storage.tenure().mark_state_lost();
     run.switch_branch(2);
     let doubts = [0, 1, 2].map(|member| {
-        run.members[member].rebuilder.doubt(&inputs.exchanges[1], &SigningState::Open, None).unwrap()
+        run.members[member]
+            .rebuilder
+            .denial_obstacle(&inputs.exchanges[1], &SigningState::Enabled, None)
+            .unwrap()
     });
-    assert_eq!(doubts, [None, Some(Doubt::Forgotten), Some(Doubt::Behind { applied: 0, signed: 1 })]);
+    assert_eq!(
+        doubts,
+        [
+            None,
+            Some(DenialObstacle::UnknownState),
+            Some(DenialObstacle::CatchingUp { last_applied: 0, last_voted: 1 })
+        ]
+    );
 }
 
 #[test]
@@ -318,8 +328,10 @@ fn a_certificate_is_repeated_despite_a_revocation() {
     let mut run = exact_clock_run(&inputs, None);
     run.withdraw_first_mail(&[]);
     let sender = Digest::of(&inputs.world.sender.chain.certificates()[0]);
-    let list =
-        RevocationList::from([(sender, DatedRevocation { since: run.time(), approved: Default::default() })]);
+    let list = RevocationList::from([(
+        sender,
+        DatedRevocation { revoked_at: run.time(), approved: Default::default() },
+    )]);
     run.members.iter().for_each(|member| member.storage.revocations().set(list.clone(), true));
     run.clock += 10_000;
     run.try_open_round(1, 0, &[0, 1, 2], 0.0);
@@ -355,10 +367,16 @@ fn a_member_that_gave_a_share_denies_no_verdict() {
     run.members[3].storage.disk(|disk| disk.store_bundle(&bundle));
     run.logs.append(1, run.time(), &[inputs.commands[&(2, Verdict::Released)].clone().into()]);
     for member in [0, 3] {
-        assert!(run.members[member].engine.release_any(first).is_ok());
+        assert!(run.members[member].engine.release_share(first).is_ok());
         run.switch_branch(member);
         run.apply_and_vote(member);
-        assert!(run.members[member].rebuilder.doubt(first, &SigningState::Open, None).unwrap().is_some());
+        assert!(
+            run.members[member]
+                .rebuilder
+                .denial_obstacle(first, &SigningState::Enabled, None)
+                .unwrap()
+                .is_some()
+        );
     }
 }
 
@@ -386,7 +404,7 @@ fn signing_begins_once_enough_members_answer_the_rollback_check() {
     let inputs = RunInputs::new(1);
     let run = exact_clock_run(&inputs, None);
     let (rebuilder, now) = (run.members[0].rebuilder.clone(), run.members[0].now(run.clock));
-    let mut engine = SigningEngine::new(rebuilder, SigningState::Open, MAX_INCOMPLETE_TALLIES, now);
+    let mut engine = SigningEngine::new(rebuilder, SigningState::Enabled, MAX_INCOMPLETE_TALLIES, now);
     assert!(engine.check_may_sign().is_err());
     assert_eq!([1, 2].map(|member| engine.on_rollback_reply(member, None).unwrap()), [false, true]);
     assert_eq!(engine.check_may_sign(), Ok(()));
@@ -398,10 +416,10 @@ fn matching_votes_show_no_fork() {
     let mut run = exact_clock_run(&inputs, None);
     run.withdraw_first_mail(&[]);
     let HonestMember { engine, storage, .. } = &mut run.members[0];
-    let tally = engine.held_tally(&storage.block(1).unwrap().unwrap()).unwrap();
+    let tally = engine.loaded_tally(&storage.block(1).unwrap().unwrap()).unwrap();
     assert_eq!(tally.votes_with_replaced().count(), 3);
     let plan = engine.check_for_fork().unwrap();
-    assert_eq!((plan.last, plan.ask.len(), plan.back), (1, 0, None));
+    assert_eq!((plan.last_applied, plan.members_to_query.len(), plan.truncate_to), (1, 0, None));
 }
 
 #[test]
@@ -432,11 +450,11 @@ fn the_oldest_tally_beyond_the_limit_is_evicted() {
     let HonestMember { engine, storage, .. } = &mut run.members[0];
     storage.apply(usize::MAX, now);
     for sequence in 1..=u64::from(mail_count) {
-        engine.load(storage.edition(), storage.block(sequence).unwrap().unwrap()).unwrap();
+        engine.load_block(storage.edition(), storage.block(sequence).unwrap().unwrap()).unwrap();
     }
-    assert!(engine.is_held(1));
+    assert!(engine.is_tally_loaded(1));
     engine.evict_tallies();
-    assert!(!engine.is_held(1) && engine.is_held(2));
+    assert!(!engine.is_tally_loaded(1) && engine.is_tally_loaded(2));
 }
 
 /// A release below level 4 has rejected two planted receipts, and recorded a withdrawal in the same entry. Each member

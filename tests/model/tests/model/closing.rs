@@ -55,7 +55,7 @@ struct Certificate {
 struct Knowledge {
     certificate: Option<Certificate>,
     has_receipt: bool,
-    is_blocked: bool,
+    forbids_verdict: bool,
 }
 
 /// An honest server.
@@ -186,7 +186,7 @@ fn false_reports(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowled
     let certificates = certificates.map(Some).chain([None]);
     let flags = [(false, false), (true, false), (false, true)];
     let reports = certificates.flat_map(|certificate| {
-        flags.map(|(has_receipt, is_blocked)| Knowledge { certificate, has_receipt, is_blocked })
+        flags.map(|(has_receipt, forbids_verdict)| Knowledge { certificate, has_receipt, forbids_verdict })
     });
     reports.collect()
 }
@@ -198,8 +198,8 @@ impl Machine {
         let summary = |closing: &Knowledge| ReportedMailState {
             certified: closing.certificate.map(|it| (it.epoch, round(it.is_later_round))),
             receipt: (closing.has_receipt && self.0 != Without::Receipts).then(time),
-            is_blocked: closing.is_blocked,
-            since: Timestamp::EPOCH,
+            forbids_verdict: closing.forbids_verdict,
+            unknown_until: Timestamp::EPOCH,
         };
         let reports: Vec<_> = closings.iter().map(summary).collect();
         let leaves: Vec<_> =
@@ -227,21 +227,24 @@ impl Machine {
             Without::RelayAgreement => (reports.len() > FAULTS).then(|| combine(&summaries, FAULTS)),
             _ => combine_imported(&summaries, FAULTS),
         }?;
-        let certificate = combined.highest.and_then(|position| reports[position].certificate);
+        let certificate =
+            combined.highest_certificate_index.and_then(|position| reports[position].certificate);
         Some(Knowledge {
             certificate,
             has_receipt: combined.receipt.is_some(),
-            is_blocked: combined.is_blocked,
+            forbids_verdict: combined.forbids_verdict,
         })
     }
 
     fn inherit(&self, epoch: u32, closings: &[Knowledge]) -> Option<Knowledge> {
         let combined = combine(&self.summaries(epoch, closings)?, FAULTS);
         Some(Knowledge {
-            certificate: combined.highest.and_then(|position| closings[position].certificate),
+            certificate: combined
+                .highest_certificate_index
+                .and_then(|position| closings[position].certificate),
             has_receipt: combined.receipt.is_some(),
-            is_blocked: combined.is_blocked
-                || self.0 == Without::Corroboration && closings.iter().any(|closing| closing.is_blocked),
+            forbids_verdict: combined.forbids_verdict
+                || self.0 == Without::Corroboration && closings.iter().any(|closing| closing.forbids_verdict),
         })
     }
 
@@ -299,7 +302,7 @@ impl Machine {
         let has_not_voted = |server: &&Server| server.first_vote.is_none() && state.later_round.is_none();
         let is_left_out = state.servers.iter().filter(has_not_voted).count() + FAULTS >= QUORUM
             || self.0 == Without::MigrationFreeze;
-        let blocked = Knowledge { is_blocked: true, ..Knowledge::default() };
+        let blocked = Knowledge { forbids_verdict: true, ..Knowledge::default() };
         [blocked].into_iter().chain(is_left_out.then(Knowledge::default)).collect()
     }
 
@@ -346,10 +349,14 @@ impl Machine {
         let is_inherited = knowledge.certificate.is_some_and(|it| it.epoch < state.epoch);
         let abstains = self.0 != Without::Abstaining
             && may_vote_on_inherited(is_inherited, None, VotingRound::FIRST).is_err();
-        if !knowledge.is_blocked && server.statement.is_none() && state.later_round.is_none() {
+        if !knowledge.forbids_verdict && server.statement.is_none() && state.later_round.is_none() {
             steps.push(Server { statement: Some(knowledge), ..server });
         }
-        if !knowledge.is_blocked && server.statement.is_none() && server.first_vote.is_none() && !abstains {
+        if !knowledge.forbids_verdict
+            && server.statement.is_none()
+            && server.first_vote.is_none()
+            && !abstains
+        {
             let verdicts =
                 VERDICTS.into_iter().filter(|it| *it == Verdict::Released || !knowledge.has_receipt);
             steps.extend(verdicts.map(|verdict| Server { first_vote: Some(verdict), ..server }));
@@ -433,7 +440,10 @@ impl Machine {
     /// after a hand-over. `None` means that the run reaches no verdict.
     fn fair_verdicts(&self, state: &State) -> [Option<Verdict>; 2] {
         let decide = |epoch, statements: [Knowledge; HONEST]| {
-            statements.iter().all(|knowledge| !knowledge.is_blocked).then(|| self.decide(epoch, &statements))
+            statements
+                .iter()
+                .all(|knowledge| !knowledge.forbids_verdict)
+                .then(|| self.decide(epoch, &statements))
         };
         let inherited =
             self.inherit(state.epoch, &self.closings(state)).filter(|_| self.0 != Without::QuorumSuffices);

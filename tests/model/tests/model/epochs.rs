@@ -56,16 +56,16 @@ impl Server {
             && keeps_earliest
             && signed.view == agreed_view.view
         {
-            tenure.keep_promised_end(time(signed.start));
+            tenure.set_promised_end(time(signed.start));
         }
         let end_time = |next: Option<NextView>, is_agreed| {
-            next.map(|next| EpochEndTime { with: time(next.start), is_agreed })
+            next.map(|next| EpochEndTime { last_creation_time: time(next.start), is_agreed })
         };
         end_time(self.signed, false)
             .into_iter()
             .chain(end_time(self.agreed_view, true))
-            .for_each(|end| tenure.end(end));
-        tenure.owner(time(created)) == EpochResponsibleForMail::This
+            .for_each(|end| tenure.set_end(end));
+        tenure.epoch_at(time(created)) == EpochResponsibleForMail::This
     }
 }
 

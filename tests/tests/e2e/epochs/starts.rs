@@ -44,8 +44,9 @@ async fn refresh_from(cluster: &mut Cluster, past: Timestamp) -> u64 {
     let change = approved_refresh(cluster).await;
     let shares = reshare_with_log(cluster, &change, cluster.path().join("second.resharing")).await;
     let request = end_request(cluster, &change, &shares, past);
-    let adopted =
-        |candidate| Some(reconfiguration::adopt(&cluster.trust, &change, candidate, 7)?.from_millis);
+    let adopted = |candidate| {
+        Some(reconfiguration::adopt_signed_request(&cluster.trust, &change, candidate, 7)?.from_millis)
+    };
     assert_eq!(adopted(request.clone()), Some(7), "no server chooses the start for `change apply`");
     assert_eq!(
         adopted(EndEpochRequest { log_size: 9, ..request.clone() }),
@@ -182,7 +183,7 @@ async fn an_early_epoch_start_causes_no_second_verdict() {
     let files = EpochFilePaths::new(&recovered.data_directory(3));
     let start = files.start_after_loss().unwrap().unwrap();
     fs::remove_file(recovered.data_directory(3).join("epoch-recovered")).unwrap();
-    assert_eq!(files.signed_config(&recovered.trust).unwrap().unwrap().from, start);
+    assert_eq!(files.signed_config(&recovered.trust).unwrap().unwrap().starts_at, start);
     files.put_start_after_loss(fairpost::now().plus(HOUR)).unwrap();
     recovered.launch(3).unwrap();
     let waits_for_start =

@@ -182,7 +182,7 @@ async fn a_leaders_invalid_entries_are_not_stored() {
             epoch: 0,
             term,
             sequence: branch.state.sequence + 1,
-            previous: branch.state.head,
+            previous: branch.state.header_digest,
             time: fairpost::now(),
             batch: Digest::of(&batch),
         };

@@ -70,12 +70,12 @@ impl Snapshot {
             for leaf in &block.leaves {
                 self.state.log.push(leaf.hash());
             }
-            (self.state.sequence, self.state.head, self.state.time) =
-                (block.sequence, block.head, block.time);
-            let block = self.state.close(block.index, block.leaves);
+            (self.state.sequence, self.state.header_digest, self.state.time) =
+                (block.sequence, block.header_digest, block.time);
+            let block = self.state.finish_block(block.index, block.leaves);
             self.records.push((BLOCK_RECORD, block.to_bytes()));
             for (mut exchange, index) in exchanges.into_iter().zip(0..) {
-                (exchange.sequence, exchange.place) = (block.sequence, index);
+                (exchange.sequence, exchange.leaf_index) = (block.sequence, index);
                 self.records.push((EXCHANGE_RECORD, exchange.to_bytes()));
             }
         }
@@ -208,13 +208,13 @@ async fn a_node_rejects_an_invalid_snapshot_and_keeps_running() {
         ("another NRO", "evidence", &|snapshot| edit_exchange(snapshot, &|exchange| exchange.nro.push(0))),
         ("no evidence", "deletion is allowed only", &|snapshot| {
             let now = snapshot.state.time;
-            edit_exchange(snapshot, &|exchange| *exchange = exchange.clone().drop_bytes(now));
+            edit_exchange(snapshot, &|exchange| *exchange = exchange.clone().without_evidence(now));
         }),
         ("a backdated erasure", "has the Merkle leaf", &|snapshot| {
             let now = snapshot.state.time;
             edit_exchange(snapshot, &|exchange| {
                 exchange.leaf.time = fairpost_proto::ids::Timestamp::EPOCH;
-                *exchange = exchange.clone().drop_bytes(now);
+                *exchange = exchange.clone().without_evidence(now);
             });
         }),
         ("a missing exchange", "but has no record", &|snapshot| _ = snapshot.records.remove(exchange)),
@@ -376,7 +376,7 @@ async fn snapshots_with_moved_exchanges_or_a_wrong_head_are_rejected_even_withou
             to.0.time = from.0.time;
         }),
         ("a wrong last head", &|blocks| {
-            blocks.last_mut().unwrap().0.head = fairpost_proto::ids::Digest::of(b"another head");
+            blocks.last_mut().unwrap().0.header_digest = fairpost_proto::ids::Digest::of(b"another head");
         }),
     ];
     let header = || encode_header_with(&cluster, &[0, 1, ROGUE], term, &intact.position, &intact.voters);

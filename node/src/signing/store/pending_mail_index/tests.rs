@@ -90,10 +90,10 @@ async fn every_kind_of_record_is_indexed() {
             .unwrap();
     store.take_over(&[bundle]).await.unwrap();
     store
-        .put_receipt(&world.exchange(4), &ReceiptArrivalRecord { seen: after(1), signed: None })
+        .put_receipt(&world.exchange(4), &ReceiptArrivalRecord { seen_at: after(1), nro_and_nrr: None })
         .await
         .unwrap();
-    store.inherit(&world.exchange(5), &PreviousEpochMailState::nothing(after(1)), &[], None).await.unwrap();
+    store.inherit(&world.exchange(5), &PreviousEpochMailState::blank(after(1)), &[], None).await.unwrap();
     server.log_and_vote(6).await;
     assert_eq!(server.unlogged().await, [1, 2, 3, 4, 5]);
     server.prune().await;

@@ -37,7 +37,8 @@ impl Cluster {
     async fn skip_ready_delay(&self, number: u8, verdict: Verdict) {
         let receipt = (verdict == Verdict::Released).then(|| after(20));
         for member in &self.members[..2] {
-            let promise = StoredPaxosPromise { number: 0, certificate: None, receipt, clock: after(20) };
+            let promise =
+                StoredPaxosPromise { signature_number: 0, certificate: None, receipt, clock: after(20) };
             member.store.state(&self.world.exchange(number), first_round(), promise, &[]).await.unwrap();
         }
     }
@@ -106,15 +107,22 @@ async fn three_members_decide_a_mail_without_a_log() {
     cluster.set_fault(Fault::Isolated, &[3]);
     for (number, verdict) in [(1, Verdict::Released), (2, Verdict::Withdrawn)] {
         let Member { store, witness, .. } = &cluster.members[2];
-        let signature_count = store.number().unwrap();
+        let signature_count = store.signature_counter().unwrap();
         let proof = cluster.decide_directly(number, verdict).await;
         assert!(is_direct(proof.leaf.round) && proof.nro.is_some());
-        assert!(store.number().unwrap() >= signature_count + 3, "a statement, a vote and an acknowledgement");
+        assert!(
+            store.signature_counter().unwrap() >= signature_count + 3,
+            "a statement, a vote and an acknowledgement"
+        );
         assert_eq!(store.latest_direct_creation().unwrap(), after(cluster.world.created));
         assert!(
             witness.unlogged_mails(&cluster.members[2].ledger).await.unwrap().contains(&proof.leaf.exchange)
         );
-        assert_eq!((store.last_chosen().unwrap(), store.log().unwrap()), (0, None), "no log is signed");
+        assert_eq!(
+            (store.last_voted_sequence().unwrap(), store.longest_signed_log().unwrap()),
+            (0, None),
+            "no log is signed"
+        );
     }
     until("two counted verdicts", || cluster.members[2].direct_rounds.verdict_count() == Some(2)).await;
 }
@@ -180,8 +188,9 @@ async fn a_member_finishes_what_another_has_begun() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approved_revocation_reaches_every_member() {
     let cluster = Cluster::start().await;
-    let is_durable =
-        |member: &Member, certificate| member.ledger.tenure().revocations().durable(certificate).is_some();
+    let is_durable = |member: &Member, certificate| {
+        member.ledger.tenure().revocations().synced_revocation(certificate).is_some()
+    };
     let ((certificate, unapproved), (_, approved)) =
         (cluster.recipient_revocation(0), cluster.recipient_revocation(3));
     cluster.members[0].direct_rounds.spread_revocation(unapproved).await;

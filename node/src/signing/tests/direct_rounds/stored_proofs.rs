@@ -74,7 +74,7 @@ async fn a_direct_verdict_is_erased_by_its_own_time() {
     cluster.commit(1, Verdict::Withdrawn).await;
     cluster.wait_for_votes(0).await;
     let member @ Member { ledger, store, witness, .. } = &cluster.members[0];
-    until("the end of the mail's wait for a certificate", || witness.uncertified() == 0).await;
+    until("the end of the mail's wait for a certificate", || witness.uncertified_leaf_count() == 0).await;
     let retention = cluster.world.view.parameters().retention;
     let has_evidence_after = async |time: Timestamp| {
         let task = RetentionTask::new(ledger.clone(), store.clone(), retention);
@@ -100,5 +100,5 @@ async fn a_leaf_on_a_branch_is_repaired_directly() {
     let proof = cluster.wait_until_settled(3..4, &cluster.world.exchange(1)).await;
     assert_eq!((proof.leaf.verdict, proof.leaf.round), (Verdict::Released, VotingRound::FIRST));
     until("the repair of the missing proof", || replication.missing().all == 0).await;
-    until("the end of the mail's wait for a certificate", || witness.uncertified() == 0).await;
+    until("the end of the mail's wait for a certificate", || witness.uncertified_leaf_count() == 0).await;
 }

@@ -16,7 +16,7 @@ use crate::testing::{OpenLedger, TestSigners, after};
 
 const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
 const RECEIPT: &[u8] = b"q7zk2vxw9jh4";
-const OWN: AppendPolicy<'_> = AppendPolicy::From("n1");
+const OWN: AppendPolicy<'_> = AppendPolicy::ExtendFrom("n1");
 
 /// The databases of an epoch, and its log as another member would send it.
 struct Epoch {
@@ -57,8 +57,12 @@ impl Epoch {
         let (world, before) = (&self.world, self.ledger.state());
         let (sequence, mut ops) = (before.sequence + 1, WriteOps::new());
         let time = after(sequence);
-        let mut state =
-            LedgerState { sequence, time, head: Digest::of(format!("{leaves:?}").as_bytes()), ..before };
+        let mut state = LedgerState {
+            sequence,
+            time,
+            header_digest: Digest::of(format!("{leaves:?}").as_bytes()),
+            ..before
+        };
         let (mut exchanges, mut nodes, mut records) = (Vec::new(), Vec::new(), Vec::new());
         for (&(number, round), index) in leaves.iter().zip(0..) {
             let (exchange, command) = (world.exchange(number), world.command(number, Verdict::Released));
@@ -90,9 +94,9 @@ impl Epoch {
                 token,
                 acknowledgements,
             });
-            exchanges.push(DecidedMailRecord { leaf, sequence, place: index, nro, evidence, dropped });
+            exchanges.push(DecidedMailRecord { leaf, sequence, leaf_index: index, nro, evidence, dropped });
         }
-        let block = state.close(sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
+        let block = state.finish_block(sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
         let ballot = |member| VoteRecord {
             vote: world.vote(member, sequence, |_| ()),
             leaves: vec![(1 << leaves.len()) - 1],

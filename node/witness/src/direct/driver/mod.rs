@@ -289,7 +289,8 @@ impl Driver {
         progress
     }
 
-    /// An opening for the member with this index, if it is the proposer of a round that has its statements but no leaf yet.
+    /// An opening for the member with this index, if it is the proposer of a round that has its statements but no leaf
+    /// yet.
     fn opening_for<F: DirectStorage>(
         &self,
         index: u16,
@@ -318,7 +319,7 @@ impl Driver {
         }
         let view = &stored_state.member.view;
         let propose = |promises: &CollectedPaxosPromises| -> Result<Option<Proposal>, F::Error> {
-            let opening = stored_state.next_round(self.exchange, last_round, promises, clock)?;
+            let opening = stored_state.next_round_opening(self.exchange, last_round, promises, clock)?;
             // An opening that needs an entry's time is invalid here. The next round will have later clocks.
             Ok(opening.and_then(|(opening, _)| Proposal::derive(view, &self.exchange, &opening).ok()))
         };

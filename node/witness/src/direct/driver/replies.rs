@@ -159,7 +159,7 @@ impl Driver {
     ) {
         let (view, revocations) = (&stored_state.member.view, stored_state.storage().revocations());
         let is_usable = |command: &ClientCommand| {
-            revocations.forbid(command.verdict, &command.nro, command.evidence.as_deref()).is_none()
+            revocations.find_revoked(command.verdict, &command.nro, command.evidence.as_deref()).is_none()
                 && call::check_evidence(view, &self.exchange, command, clock).is_some()
         };
         for command in &progress.evidence {
@@ -171,7 +171,7 @@ impl Driver {
         if let Some(revocation) = &progress.revocation
             && self.new_revocations.iter().all(|(source, _)| *source != index)
             && call::check_revocation(view, revocation)
-                .is_some_and(|name| revocations.durable(&name).is_none())
+                .is_some_and(|name| revocations.synced_revocation(&name).is_none())
         {
             self.new_revocations.push_back((index, revocation.clone()));
         }

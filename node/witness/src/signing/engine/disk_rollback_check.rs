@@ -16,7 +16,7 @@ use crate::signing::{metrics, safety_rules};
 pub(super) fn initial_state(state: SigningState, quorum: Quorum) -> SigningState {
     match state {
         // No member has reported a signature yet, so the value of this member's counter does not matter.
-        SigningState::Open => safety_rules::start(0, &[], quorum),
+        SigningState::Enabled => safety_rules::check_rollback(0, &[], quorum),
         disabled => disabled,
     }
 }
@@ -27,12 +27,11 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     pub fn may_sign(&self) -> bool {
-        self.state == SigningState::Open
+        self.state == SigningState::Enabled
     }
 
-    /// Whether the rollback check is still in progress.
-    pub const fn is_waiting(&self) -> bool {
-        matches!(self.state, SigningState::Waits { .. })
+    pub const fn is_checking_rollback(&self) -> bool {
+        matches!(self.state, SigningState::CheckingRollback { .. })
     }
 
     /// Fails unless this member may sign.
@@ -41,10 +40,10 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Handles the unlocking of the key share: if it was locked, the rollback check runs as it does after a start.
-    pub fn unlocked(&mut self) {
+    pub fn on_share_unlocked(&mut self) {
         if self.state == SigningState::Locked {
             self.reported_counters.clear();
-            self.state = initial_state(SigningState::Open, self.stored_state.member.view.quorum());
+            self.state = initial_state(SigningState::Enabled, self.stored_state.member.view.quorum());
             metrics::set_share_usable(self.may_sign());
             info!(
                 "the key share was unlocked: checking with the other members for a disk rollback before signing"
@@ -54,7 +53,10 @@ impl<F: Storage> SigningEngine<F> {
 
     /// Disables signing because the key share is being locked.
     pub fn lock(&mut self) -> Result<(), SigningDisabledError> {
-        if !matches!(self.state, SigningState::Open | SigningState::Waits { .. } | SigningState::Locked) {
+        if !matches!(
+            self.state,
+            SigningState::Enabled | SigningState::CheckingRollback { .. } | SigningState::Locked
+        ) {
             return self.check_may_sign();
         }
         self.state = SigningState::Locked;
@@ -71,16 +73,19 @@ impl<F: Storage> SigningEngine<F> {
         latest_message: Option<&[u8]>,
     ) -> Result<bool, F::Error> {
         let reported_counter = latest_message.map_or(0, |bytes| self.verified_counter(member, bytes));
-        let own_counter = self.stored_state.storage().number()?;
+        let own_counter = self.stored_state.storage().signature_counter()?;
         self.reported_counters.insert(member, reported_counter);
         let reported_counters: Vec<u64> = self.reported_counters.values().copied().collect();
-        let state =
-            safety_rules::start(own_counter, &reported_counters, self.stored_state.member.view.quorum());
-        if let SigningState::RolledBack { own: own_counter, found: highest_counter } = state {
+        let state = safety_rules::check_rollback(
+            own_counter,
+            &reported_counters,
+            self.stored_state.member.view.quorum(),
+        );
+        if let SigningState::RolledBack { own_counter, reported_counter: highest_counter } = state {
             self.mark_rolled_back(own_counter, highest_counter);
             return Ok(false);
         }
-        if !self.is_waiting() {
+        if !self.is_checking_rollback() {
             return Ok(false);
         }
         self.state = state;
@@ -109,7 +114,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Records a statement for its author's rollback check, if its signature is valid.
-    pub fn note_statement(&mut self, statement: &Signed<RoundChangeStatement>) -> Result<(), F::Error> {
+    pub fn record_statement(&mut self, statement: &Signed<RoundChangeStatement>) -> Result<(), F::Error> {
         if signed_by(&self.stored_state.member.view, statement).is_err() {
             return Ok(());
         }
@@ -125,25 +130,32 @@ impl<F: Storage> SigningEngine<F> {
         bytes: &[u8],
     ) -> Result<(), F::Error> {
         if signer != self.stored_state.member.key() {
-            self.messages.push(OutgoingMessage::Note { signer, number, bytes: bytes.to_vec() });
+            self.messages.push(OutgoingMessage::RecordSignature {
+                signer,
+                signature_number: number,
+                bytes: bytes.to_vec(),
+            });
             return Ok(());
         }
-        let own_counter = self.stored_state.storage().number()?;
+        let own_counter = self.stored_state.storage().signature_counter()?;
         if number > own_counter {
             self.mark_rolled_back(own_counter, number);
         }
         Ok(())
     }
 
-    /// Disables signing for good, also across restarts, because this server's data was rolled back. `SetBack` keeps it
-    /// out of elections, since its Raft log may have lost votes and entries too.
+    /// Disables signing for good, also across restarts, because this server's data was rolled back. `StateLost` keeps
+    /// it out of elections, since its Raft log may have lost votes and entries too.
     fn mark_rolled_back(&mut self, own_counter: u64, reported_counter: u64) {
-        if !matches!(self.state, SigningState::Open | SigningState::Waits { .. } | SigningState::Locked) {
+        if !matches!(
+            self.state,
+            SigningState::Enabled | SigningState::CheckingRollback { .. } | SigningState::Locked
+        ) {
             return;
         }
-        self.state = SigningState::RolledBack { own: own_counter, found: reported_counter };
-        self.writes.push_back(DurableWrite::RolledBack { own: own_counter, found: reported_counter });
-        self.messages.push(OutgoingMessage::SetBack);
+        self.state = SigningState::RolledBack { own_counter, reported_counter };
+        self.writes.push_back(DurableWrite::RolledBack { own_counter, reported_counter });
+        self.messages.push(OutgoingMessage::StateLost);
         metrics::set_share_usable(false);
         error!(
             own = own_counter,

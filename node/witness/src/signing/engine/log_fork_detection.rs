@@ -11,8 +11,8 @@
 //! - names a different log for an entry than this server's ledger has, and no quorum has signed this server's; or
 //! - is for an entry that this server neither has nor can get, because its Raft log conflicts at or before that
 //!   position. The member confirms this itself when asked, and it is asked once an entry arrives that does not follow
-//!   the local log ([`Storage::beyond`]). A Byzantine leader can trigger that and withhold entries, but a member
-//!   that has them answers correctly.
+//!   the local log ([`Storage::last_conflicting_sequence`]). A Byzantine leader can trigger that and withhold entries,
+//!   but a member that has them answers correctly.
 //!
 //! # Guarantees
 //!
@@ -20,9 +20,9 @@
 //! (`an_entry_that_fits_no_log_causes_no_truncation`,
 //! `withheld_entries_and_a_false_conflict_cause_no_truncation`), nor can votes that already caused
 //! an earlier one (`f_byzantine_members_and_old_votes_cause_no_truncation`). More than `f` members cause one if they
-//! keep differing for [`PARTED_TIME`], which doubles each time (`more_than_f_differing_members_cause_a_truncation`), so
-//! that useless truncations become rare. The backoff resets when a quorum signs a later entry
-//! (`a_new_checkpoint_resets_the_unsuccessful_truncations`).
+//! keep differing for [`TRUNCATION_DELAY`], which doubles each time
+//! (`more_than_f_differing_members_cause_a_truncation`), so that useless truncations become rare. The backoff resets
+//! when a quorum signs a later entry (`a_new_checkpoint_resets_the_unsuccessful_truncations`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -37,8 +37,8 @@ use super::{SigningEngine, Storage};
 use crate::messages::signer::signed_by;
 
 /// How long more than `f` members must differ before the first truncation. Delayed messages have arrived by then.
-pub const PARTED_TIME: Duration = Duration::from_secs(1);
-/// Maximum number of times that `PARTED_TIME` doubles.
+pub const TRUNCATION_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of times that `TRUNCATION_DELAY` doubles.
 const MAX_BACKOFF_DOUBLINGS: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -96,8 +96,8 @@ impl ForkDetector {
         differing.map(|(member, _)| *member).collect()
     }
 
-    /// Whether this server must truncate its log, because more than `f` members have differed for `PARTED_TIME`. That
-    /// delay doubles with each consecutive unsuccessful truncation.
+    /// Whether this server must truncate its log, because more than `f` members have differed for `TRUNCATION_DELAY`.
+    /// That delay doubles with each consecutive unsuccessful truncation.
     pub(crate) fn must_truncate(
         &mut self,
         differing_count: usize,
@@ -110,34 +110,31 @@ impl ForkDetector {
             return false;
         }
         now.duration_since(*self.differing_since.get_or_insert(now))
-            >= PARTED_TIME * (1 << unsuccessful_count.min(MAX_BACKOFF_DOUBLINGS))
+            >= TRUNCATION_DELAY * (1 << unsuccessful_count.min(MAX_BACKOFF_DOUBLINGS))
     }
 }
 
 /// The actions that a fork check calls for.
 #[derive(Debug, Default)]
 pub struct ForkRecoveryPlan {
-    /// The last applied entry.
-    pub last: u64,
-    /// The members to ask whether they have an entry after `last` that this member cannot get.
-    pub ask: Vec<u16>,
-    /// The entry to truncate to, if any.
-    pub back: Option<u64>,
+    pub last_applied: u64,
+    /// The members to ask whether they have an entry after `last_applied` that this member cannot get.
+    pub members_to_query: Vec<u16>,
+    pub truncate_to: Option<u64>,
 }
 
 impl<F: Storage> SigningEngine<F> {
-    /// Checks whether the ledger is a fork. The plan says which members to query (`ask`), and to which entry to
-    /// truncate (`back`).
+    /// Checks whether the ledger is a fork.
     pub fn check_for_fork(&mut self) -> Result<ForkRecoveryPlan, F::Error> {
-        let (checkpoint, last_applied) = (self.checkpoint(), self.stored_state.storage().last());
-        let mut plan = ForkRecoveryPlan { last: last_applied, ..ForkRecoveryPlan::default() };
+        let (checkpoint, last_applied) = (self.checkpoint(), self.stored_state.storage().last_applied());
+        let mut plan = ForkRecoveryPlan { last_applied, ..ForkRecoveryPlan::default() };
         if checkpoint > last_applied {
             return Ok(plan);
         }
         let mut differing_members = self.fork_detector.differing_members(checkpoint);
         // This server has seen a conflicting history beyond its ledger's end. Either others have entries that it cannot
         // get, or a Byzantine leader withholds them. Only the members that have voted on them can tell.
-        if self.stored_state.storage().beyond() > last_applied {
+        if self.stored_state.storage().last_conflicting_sequence() > last_applied {
             let mut votes_ahead: BTreeMap<u16, Signed<Vote>> = BTreeMap::new();
             for (_, received) in self.early_votes.range(last_applied + 1..).flat_map(|(_, votes)| votes) {
                 let vote = &received.vote;
@@ -155,8 +152,9 @@ impl<F: Storage> SigningEngine<F> {
             if self.fork_detector.pending_queries == 0
                 && self.stored_state.storage().block(last_applied + 1)?.is_none()
             {
-                plan.ask = votes_ahead.keys().copied().filter(|member| !has_confirmed(member)).collect();
-                self.fork_detector.pending_queries = plan.ask.len();
+                plan.members_to_query =
+                    votes_ahead.keys().copied().filter(|member| !has_confirmed(member)).collect();
+                self.fork_detector.pending_queries = plan.members_to_query.len();
             }
             for (member, vote) in votes_ahead {
                 if self.fork_detector.confirmed_divergences.get(&member) == Some(&last_applied) {
@@ -182,15 +180,15 @@ impl<F: Storage> SigningEngine<F> {
                 "the evidence log has forked, and other members have a different branch: truncating to the last \
                  checkpoint signed by a quorum"
             );
-            plan.back = Some(checkpoint);
+            plan.truncate_to = Some(checkpoint);
         }
         Ok(plan)
     }
 
-    /// Whether this server has seen a conflicting history (`beyond`), an unsuccessful truncation or a differing vote.
+    /// Whether this server has seen a conflicting history, an unsuccessful truncation or a differing vote.
     pub fn has_sign_of_fork(&self) -> Result<bool, F::Error> {
         let storage = self.stored_state.storage();
-        Ok(storage.beyond() > storage.last()
+        Ok(storage.last_conflicting_sequence() > storage.last_applied()
             || storage.unsuccessful_truncations()? > 0
             || !self.fork_detector.differing_members(self.checkpoint()).is_empty())
     }
@@ -208,8 +206,8 @@ impl<F: Storage> SigningEngine<F> {
     /// unless votes are missing, or this server has seen a conflicting history beyond its last entry. A local entry
     /// that decides nothing lacks no votes, so they would not be requested otherwise.
     pub(super) fn next_fork_probes(&mut self, are_votes_missing: bool, max_entries: u64) -> Range<u64> {
-        let (first, last_applied) = (self.checkpoint() + 1, self.stored_state.storage().last());
-        let has_conflict = self.stored_state.storage().beyond() > last_applied;
+        let (first, last_applied) = (self.checkpoint() + 1, self.stored_state.storage().last_applied());
+        let has_conflict = self.stored_state.storage().last_conflicting_sequence() > last_applied;
         // After a conflict, include the first entry that only other members have.
         let end = if has_conflict {
             last_applied + 2
@@ -226,12 +224,13 @@ impl<F: Storage> SigningEngine<F> {
     /// The last entry whose log root a quorum has signed, or that arrived in a snapshot. This member never truncates
     /// past it.
     pub fn checkpoint(&self) -> u64 {
-        self.stored_state.storage().checkpoint().max(self.stored_state.storage().taken())
+        self.stored_state.storage().checkpoint().max(self.stored_state.storage().last_snapshot_sequence())
     }
 
     /// Creates a fork detector that ignores the votes already known at the last truncation.
     pub(super) fn load_fork_detector(&self) -> Result<ForkDetector, F::Error> {
-        let (view, counters) = (&self.stored_state.member.view, self.stored_state.storage().heard()?);
+        let (view, counters) =
+            (&self.stored_state.member.view, self.stored_state.storage().counters_at_truncation()?);
         let counters =
             counters.into_iter().filter_map(|(key, number)| Some((view.member_by_key(key)?.0, number)));
         Ok(ForkDetector::new(counters.collect()))
@@ -257,7 +256,7 @@ mod tests {
     #[test]
     fn f_byzantine_members_and_old_votes_cause_no_truncation() {
         let (mut detector, start) = (ForkDetector::new(BTreeMap::from([(1, 20)])), Instant::now());
-        let later = start + PARTED_TIME * 9;
+        let later = start + TRUNCATION_DELAY * 9;
         detector.record_vote(3, 7, 5, true);
         assert_eq!(detector.differing_members(4), BTreeSet::from([3]));
         for now in [start, later] {
@@ -281,15 +280,15 @@ mod tests {
             detector.must_truncate(differing, quorum_of_four(), failed_truncations, start + after)
         };
         assert!(!truncates(2, 0, Duration::ZERO));
-        assert!(!truncates(2, 0, PARTED_TIME / 2));
-        assert!(!truncates(1, 0, PARTED_TIME), "one agrees after all");
-        assert!(!truncates(2, 0, PARTED_TIME));
-        assert!(truncates(2, 0, PARTED_TIME * 2));
-        assert!(!truncates(2, 3, PARTED_TIME * 8), "three failures raise the delay to 8 times");
-        assert!(truncates(2, 3, PARTED_TIME * 9));
-        assert!(!truncates(2, u64::MAX, PARTED_TIME * 1024));
-        assert!(truncates(2, u64::MAX, PARTED_TIME * 1025));
+        assert!(!truncates(2, 0, TRUNCATION_DELAY / 2));
+        assert!(!truncates(1, 0, TRUNCATION_DELAY), "one agrees after all");
+        assert!(!truncates(2, 0, TRUNCATION_DELAY));
+        assert!(truncates(2, 0, TRUNCATION_DELAY * 2));
+        assert!(!truncates(2, 3, TRUNCATION_DELAY * 8), "three failures raise the delay to 8 times");
+        assert!(truncates(2, 3, TRUNCATION_DELAY * 9));
+        assert!(!truncates(2, u64::MAX, TRUNCATION_DELAY * 1024));
+        assert!(truncates(2, u64::MAX, TRUNCATION_DELAY * 1025));
         let crash_tolerant = Quorum::new(3, 0).unwrap();
-        assert!(!detector.must_truncate(0, crash_tolerant, 0, start + PARTED_TIME * 2000));
+        assert!(!detector.must_truncate(0, crash_tolerant, 0, start + TRUNCATION_DELAY * 2000));
     }
 }

@@ -6,8 +6,8 @@
 //! Each event is a method call. Its effects go into two lists, returned by [`SigningEngine::take_write`] and
 //! [`SigningEngine::take_messages`]:
 //!
-//! 1. a [`DurableWrite`] must be synced before it is passed to [`SigningEngine::synced`], and only that call produces
-//!    the signatures that depend on it;
+//! 1. a [`DurableWrite`] must be synced before it is passed to [`SigningEngine::on_synced`], and only that call
+//!    produces the signatures that depend on it;
 //! 2. an [`OutgoingMessage`] can be sent immediately.
 //!
 //! So no signature can be sent before the decision to sign is durable. The engine hands out one write at a time, and
@@ -15,8 +15,8 @@
 //!
 //! # Relies on
 //!
-//! [`Storage`] for the stores, ledger and log, and [`SigningEngine::at`] for the time. The engine uses no lock, clock,
-//! disk or network, which a check in `tools` enforces.
+//! [`Storage`] for the stores, ledger and log, and [`SigningEngine::set_time`] for the time. The engine uses no lock,
+//! clock, disk or network, which a check in `tools` enforces.
 //!
 //! # Guarantees
 //!
@@ -43,16 +43,16 @@ use super::persistent_state::SigningState;
 use super::safety_rules::RefusalToSign;
 use super::vote_tally::{ReceivedVote, Tally};
 use crate::direct::Timers;
-pub use log_fork_detection::{ForkRecoveryPlan, PARTED_TIME};
-pub use new_voting_round::ROUND_TIME;
+pub use log_fork_detection::{ForkRecoveryPlan, TRUNCATION_DELAY};
+pub use new_voting_round::MIN_ROUND_TIMEOUT;
 pub use rebuild_signed_messages::{MemberIdentity, SignedMessageRebuilder};
 pub use side_effects::{DurableWrite, OutgoingMessage, PendingWrite, RateLimitedWarning, SigningRequestKind};
 pub use storage::{SigningDisabledError, Storage};
-pub use votes::{AddVoteResult, MAX_BATCH_ENTRIES as VOTED_TOGETHER};
+pub use votes::{AddVoteResult, MAX_BATCH_ENTRIES};
 
 /// Sorts contested exchanges by log position: the entry's sequence, then the number of contested exchanges before it in
 /// that entry. The newest is the greatest.
-pub type DisputedMailSortKey = (u64, usize, ExchangeId);
+pub type ContestedSortKey = (u64, usize, ExchangeId);
 
 /// The current time on both clocks.
 #[derive(Clone, Copy, Debug)]
@@ -86,7 +86,7 @@ pub struct SigningEngine<F> {
     last_applied_at_start: u64,
     last_voted_at_start: u64,
     /// Exchanges without a token for which this member has promised a round that is not in the log, and since when.
-    open_promises: BTreeMap<DisputedMailSortKey, Instant>,
+    open_promises: BTreeMap<ContestedSortKey, Instant>,
     /// Each exchange's latest recently opened round after the first, and when it became known here. Outlives the
     /// eviction of its tally.
     later_rounds: HashMap<ExchangeId, (VotingRound, Instant)>,
@@ -112,7 +112,7 @@ impl<F: Storage> SigningEngine<F> {
         max_incomplete_tallies: usize,
         now: ClockReading,
     ) -> Self {
-        let last_applied_at_start = stored_state.storage().last();
+        let last_applied_at_start = stored_state.storage().last_applied();
         let latest_checkpoint = stored_state.storage().checkpoint();
         let ledger_edition = stored_state.storage().edition();
         let quorum = stored_state.member.view.quorum();
@@ -141,15 +141,15 @@ impl<F: Storage> SigningEngine<F> {
             direct_timers: Timers::default(),
         };
         // A member that has lost its signing record may have lost election votes and entries too, so tell the Raft log.
-        if matches!(engine.state, SigningState::Lost { .. } | SigningState::RolledBack { .. }) {
-            engine.messages.push(OutgoingMessage::SetBack);
+        if matches!(engine.state, SigningState::StoreLost { .. } | SigningState::RolledBack { .. }) {
+            engine.messages.push(OutgoingMessage::StateLost);
         }
         engine
     }
 
     /// Sets the time of the next event. Also discards the tallies if the ledger was replaced, because an entry may now
     /// have different leaves.
-    pub fn at(&mut self, now: ClockReading) {
+    pub fn set_time(&mut self, now: ClockReading) {
         self.now = now;
         self.discard_stale_tallies();
     }
@@ -183,7 +183,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Reports that `write` is synced, and queues the writes and messages that depend on it.
-    pub fn synced(&mut self, write: PendingWrite) -> Result<(), F::Error> {
+    pub fn on_synced(&mut self, write: PendingWrite) -> Result<(), F::Error> {
         self.is_writing = false;
         match write.0 {
             DurableWrite::Ballots { edition, blocks, .. } => {
@@ -191,11 +191,11 @@ impl<F: Storage> SigningEngine<F> {
                 self.on_ballots_synced(edition, blocks)
             }
             DurableWrite::Certificates { tallies, .. } => self.on_certificates_synced(tallies),
-            DurableWrite::Acknowledged { fresh: newly_acknowledged, leaves } => {
+            DurableWrite::Acknowledged { newly_acknowledged, leaves } => {
                 metrics::count_acknowledgements(newly_acknowledged.len());
                 self.send_acknowledgements(leaves)
             }
-            DurableWrite::Quorums(quorums) => {
+            DurableWrite::AcknowledgementQuorums(quorums) => {
                 self.on_quorums_synced(quorums);
                 Ok(())
             }
@@ -212,7 +212,7 @@ impl<F: Storage> SigningEngine<F> {
         refusal: &RefusalToSign,
     ) {
         let (exchange, refusal) = (*exchange, refusal.clone());
-        self.messages.push(OutgoingMessage::Refused { asked: request_kind, exchange, round, refusal });
+        self.messages.push(OutgoingMessage::Refused { request_kind, exchange, round, refusal });
     }
 
     fn elapsed(&self, since: Instant) -> std::time::Duration {

@@ -13,8 +13,8 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use tracing::{error, info};
 
 use super::{
-    DisputedMailSortKey, DurableWrite, OutgoingMessage, RateLimitedWarning, SigningEngine,
-    SigningRequestKind, Storage,
+    ContestedSortKey, DurableWrite, OutgoingMessage, RateLimitedWarning, SigningEngine, SigningRequestKind,
+    Storage,
 };
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome, voting_round};
 use crate::messages::signer::SignerError;
@@ -24,7 +24,7 @@ use crate::signing::safety_rules::{self, ReasonsToRetryVoting, RefusalToSign, Vo
 use crate::signing::vote_tally::{InvalidVoteReason, Tally};
 
 /// Minimum time that a round gets before this member gives a statement for the next one.
-pub const ROUND_TIME: Duration = Duration::from_secs(1);
+pub const MIN_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of exchanges checked at a time for a promised round that is still outstanding.
 const MAX_CHECKED_EXCHANGES: usize = 64;
 /// How long the start time of a later round is remembered: longer than any round's timeout.
@@ -34,7 +34,7 @@ impl<F: Storage> SigningEngine<F> {
     /// Marks this entry's leaves as superseded if their exchange has a later round by now.
     pub(super) fn mark_superseded(&mut self, sequence: u64) -> Result<(), F::Error> {
         let Some(tally) = self.tallies.get(&sequence) else { return Ok(()) };
-        for leaf in tally.pending().copied().collect::<Vec<Leaf>>() {
+        for leaf in tally.pending_leaves().copied().collect::<Vec<Leaf>>() {
             let outcome = self.stored_state.storage().standing(&leaf.exchange)?;
             if outcome.is_some_and(|outcome| outcome.round > leaf.round) {
                 self.supersede(sequence, &leaf);
@@ -44,9 +44,11 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Stops waiting for leaves whose exchanges turn out to belong to an earlier epoch, or have left the log.
-    pub fn drop_those_of_earlier_epochs(&mut self) -> Result<(), F::Error> {
-        let pending =
-            self.tallies.iter().flat_map(|(sequence, tally)| tally.pending().map(|leaf| (*sequence, *leaf)));
+    pub fn drop_leaves_decided_elsewhere(&mut self) -> Result<(), F::Error> {
+        let pending = self
+            .tallies
+            .iter()
+            .flat_map(|(sequence, tally)| tally.pending_leaves().map(|leaf| (*sequence, *leaf)));
         for (sequence, leaf) in pending.take(MAX_CHECKED_EXCHANGES).collect::<Vec<_>>() {
             if self.stored_state.is_of_earlier_epoch(&leaf.exchange)? || self.needs_no_log(&leaf.exchange)? {
                 self.supersede(sequence, &leaf);
@@ -93,13 +95,15 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// The entries with later-round leaves that are certified here, but that this member has not acknowledged.
-    pub fn unacknowledged(&self) -> Vec<u64> {
+    pub fn unacknowledged_entries(&self) -> Vec<u64> {
         let own_index = self.stored_state.member.index;
         let tallies = self.tallies.values().filter(|tally| {
-            let mut certified_leaves =
-                tally.waiting().filter(|(leaf_index, _)| !tally.has_acknowledged(*leaf_index, own_index));
+            let mut certified_leaves = tally
+                .unacknowledged_leaves()
+                .filter(|(leaf_index, _)| !tally.has_acknowledged(*leaf_index, own_index));
             certified_leaves.any(|(_, leaf)| {
-                let prior_signatures = self.stored_state.storage().signed(&leaf.exchange, leaf.round);
+                let prior_signatures =
+                    self.stored_state.storage().prior_signatures(&leaf.exchange, leaf.round);
                 prior_signatures.is_ok_and(|prior_signatures| {
                     safety_rules::may_acknowledge(&prior_signatures, leaf).is_ok()
                 })
@@ -114,12 +118,13 @@ impl<F: Storage> SigningEngine<F> {
             return Ok(());
         }
         let tallies = sequences.into_iter().filter_map(|sequence| self.tallies.get(&sequence));
-        let certified_leaves: Vec<Leaf> =
-            tallies.flat_map(|tally| tally.waiting().map(|(_, leaf)| *leaf).collect::<Vec<_>>()).collect();
+        let certified_leaves: Vec<Leaf> = tallies
+            .flat_map(|tally| tally.unacknowledged_leaves().map(|(_, leaf)| *leaf).collect::<Vec<_>>())
+            .collect();
         let (mut newly_acknowledged, mut leaves) = (Vec::new(), Vec::new());
         for leaf in certified_leaves {
             let Leaf { exchange, round, .. } = leaf;
-            let prior_signatures = match self.stored_state.storage().signed(&exchange, round) {
+            let prior_signatures = match self.stored_state.storage().prior_signatures(&exchange, round) {
                 Ok(prior_signatures) => prior_signatures,
                 Err(problem) => {
                     error!(
@@ -148,7 +153,7 @@ impl<F: Storage> SigningEngine<F> {
         if newly_acknowledged.is_empty() {
             return self.send_acknowledgements(leaves);
         }
-        self.writes.push_back(DurableWrite::Acknowledged { fresh: newly_acknowledged, leaves });
+        self.writes.push_back(DurableWrite::Acknowledged { newly_acknowledged, leaves });
         Ok(())
     }
 
@@ -158,14 +163,14 @@ impl<F: Storage> SigningEngine<F> {
             leaves.iter().filter_map(|leaf| self.stored_state.own_acknowledgement(leaf).transpose());
         let acknowledgements: Vec<Signed<QuorumCertificateAck>> =
             acknowledgements.collect::<Result<_, _>>()?;
-        self.messages.push(OutgoingMessage::Acknowledge(acknowledgements.clone()));
+        self.messages.push(OutgoingMessage::Acknowledgements(acknowledgements.clone()));
         let mut quorums = Vec::new();
         for acknowledgement in acknowledgements {
             quorums.extend(
                 self.count_acknowledgement(self.stored_state.member.index, acknowledgement)?.ok().flatten(),
             );
         }
-        self.keep_quorums(quorums);
+        self.store_acknowledgement_quorums(quorums);
         Ok(())
     }
 
@@ -194,8 +199,8 @@ impl<F: Storage> SigningEngine<F> {
         match tally.acknowledge(&view, acknowledgement.clone()) {
             Ok(Some(leaf_index)) => {
                 let acknowledgements: Vec<_> = tally.acknowledgements(leaf_index).cloned().collect();
-                let completes_quorum =
-                    tally.confirmed(leaf_index) == 0 && acknowledgements.len() >= view.quorum().q();
+                let completes_quorum = tally.stored_acknowledgement_count(leaf_index) == 0
+                    && acknowledgements.len() >= view.quorum().q();
                 self.record_signature(signer, acknowledgement.payload().number, acknowledgement.bytes())?;
                 Ok(Ok(completes_quorum.then_some((outcome, acknowledgements))))
             }
@@ -211,7 +216,7 @@ impl<F: Storage> SigningEngine<F> {
                         format!("an acknowledgement for mail {exchange} with a forged signature of {signer}");
                     self.messages.push(OutgoingMessage::Forged {
                         from,
-                        what: description,
+                        description,
                         bytes: acknowledgement.bytes().to_vec(),
                     });
                 }
@@ -221,9 +226,12 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Queues a write of the acknowledgements that have reached a quorum.
-    pub fn keep_quorums(&mut self, quorums: Vec<(RecordedMailOutcome, Vec<Signed<QuorumCertificateAck>>)>) {
+    pub fn store_acknowledgement_quorums(
+        &mut self,
+        quorums: Vec<(RecordedMailOutcome, Vec<Signed<QuorumCertificateAck>>)>,
+    ) {
         if !quorums.is_empty() {
-            self.writes.push_back(DurableWrite::Quorums(quorums));
+            self.writes.push_back(DurableWrite::AcknowledgementQuorums(quorums));
         }
     }
 
@@ -234,9 +242,9 @@ impl<F: Storage> SigningEngine<F> {
     ) {
         for (outcome, _) in quorums {
             if let Some(tally) = self.tallies.get_mut(&outcome.sequence)
-                && let Some(leaf_index) = tally.place_of(&outcome)
+                && let Some(leaf_index) = tally.leaf_index_of(&outcome)
             {
-                tally.confirm(&self.stored_state.member.view, leaf_index);
+                tally.mark_acknowledgements_stored(&self.stored_state.member.view, leaf_index);
             }
             self.wake_waiters(outcome.sequence, [outcome.exchange]);
         }
@@ -244,9 +252,9 @@ impl<F: Storage> SigningEngine<F> {
 
     /// Decides to give a statement for this round of an exchange, subject to the safety rules, unless there is one
     /// already. Once it is on disk, [`SigningEngine::statement`] returns it.
-    pub fn state_round(&mut self, exchange: &ExchangeId, round: VotingRound) -> Result<(), F::Error> {
+    pub fn promise_round(&mut self, exchange: &ExchangeId, round: VotingRound) -> Result<(), F::Error> {
         self.check_may_sign()?;
-        if self.stored_state.storage().stated(exchange, round)?.is_some() {
+        if self.stored_state.storage().stored_promise(exchange, round)?.is_some() {
             return Ok(());
         }
         // A certificate that was still to be written would be missing in the statement, and a share could be given on
@@ -255,10 +263,10 @@ impl<F: Storage> SigningEngine<F> {
             return Err(super::write_in_progress().into());
         }
         let (round_status, promise) = self.prepare_statement(exchange)?;
-        if round_status.last.is_some() && !self.stored_state.is_of_this_epoch(exchange)? {
+        if round_status.last_round.is_some() && !self.stored_state.is_of_this_epoch(exchange)? {
             return Err(RefusalToSign::OtherEpoch.into());
         }
-        let prior_signatures = self.stored_state.storage().signed(exchange, round)?;
+        let prior_signatures = self.stored_state.storage().prior_signatures(exchange, round)?;
         safety_rules::may_state(
             &prior_signatures,
             &round_status,
@@ -276,21 +284,16 @@ impl<F: Storage> SigningEngine<F> {
             longer vote in that mail's earlier rounds");
         metrics::count_statement();
         let openings = self.openings_after_checkpoint(exchange)?;
-        self.writes.push_back(DurableWrite::Statement {
-            exchange: *exchange,
-            round,
-            stated: promise,
-            openings,
-        });
+        self.writes.push_back(DurableWrite::Statement { exchange: *exchange, round, promise, openings });
         Ok(())
     }
 
     /// The timeout of the exchange's last round. It doubles from round 4 on, up to 16 s, or one member could abort
     /// every round of a slow cluster by asking for the next.
     fn round_timeout(&self, exchange: &ExchangeId) -> Duration {
-        let Some((round, opened_at)) = self.later_rounds.get(exchange) else { return ROUND_TIME };
-        let timeout = ROUND_TIME * (1 << round.get().saturating_sub(3).min(4));
-        if self.elapsed(*opened_at) < timeout { timeout } else { ROUND_TIME }
+        let Some((round, opened_at)) = self.later_rounds.get(exchange) else { return MIN_ROUND_TIMEOUT };
+        let timeout = MIN_ROUND_TIMEOUT * (1 << round.get().saturating_sub(3).min(4));
+        if self.elapsed(*opened_at) < timeout { timeout } else { MIN_ROUND_TIMEOUT }
     }
 
     /// This member's statement for a round of an exchange, if it has given one.
@@ -328,7 +331,7 @@ impl<F: Storage> SigningEngine<F> {
 
     /// Reloads, after a start, the promises whose rounds are not yet in the log.
     pub(super) fn reload_promises(&mut self) -> Result<(), F::Error> {
-        for exchange in self.stored_state.storage().all_promised()? {
+        for exchange in self.stored_state.storage().promised_exchanges()? {
             if self.awaits_round(&exchange)? {
                 self.on_statement_synced(&exchange)?;
             }
@@ -344,26 +347,26 @@ impl<F: Storage> SigningEngine<F> {
         }
         // A rebuilt ledger lacks the exchange until it is applied again, so keep waiting.
         let Some(outcome) = self.stored_state.storage().standing(exchange)? else { return Ok(true) };
-        let promised_round = self.stored_state.storage().signed(exchange, VotingRound::FIRST)?.promised;
+        let promised_round =
+            self.stored_state.storage().prior_signatures(exchange, VotingRound::FIRST)?.promised;
         Ok(promised_round.is_some_and(|promised_round| promised_round > outcome.round)
             && !self.stored_state.has_token(exchange)?
             && !self.stored_state.is_of_earlier_epoch(exchange)?)
     }
 
     /// The sort key for the log position of the exchange's last round.
-    fn sort_key(&self, exchange: &ExchangeId) -> Result<DisputedMailSortKey, F::Error> {
+    fn sort_key(&self, exchange: &ExchangeId) -> Result<ContestedSortKey, F::Error> {
         let outcome = self.stored_state.storage().standing(exchange)?;
         Ok((outcome.map_or(0, |outcome| outcome.sequence), 0, *exchange))
     }
 
-    /// Marks an exchange as awaiting a promised round.
     #[doc(hidden)]
-    pub fn promise(&mut self, sort_key: DisputedMailSortKey) {
+    pub fn add_open_promise(&mut self, sort_key: ContestedSortKey) {
         self.open_promises.insert(sort_key, self.now.instant);
     }
 
     #[doc(hidden)]
-    pub fn promises(&self, sort_key: DisputedMailSortKey) -> bool {
+    pub fn has_open_promise(&self, sort_key: ContestedSortKey) -> bool {
         self.open_promises.contains_key(&sort_key)
     }
 
@@ -379,25 +382,25 @@ impl<F: Storage> SigningEngine<F> {
         &mut self,
         min_age: Duration,
         timeout_of: impl Fn(VotingRound) -> Duration,
-        cursor: Option<DisputedMailSortKey>,
+        cursor: Option<ContestedSortKey>,
         max_count: usize,
         is_retry_due: impl Fn(&ExchangeId) -> bool,
-    ) -> Vec<DisputedMailSortKey> {
+    ) -> Vec<ContestedSortKey> {
         let overdue_entries = self.tally_ages().filter(|(sequence, age)| {
             *age >= min_age && cursor.is_none_or(|(cursor_sequence, ..)| *sequence <= cursor_sequence)
         });
         let mut overdue_entries: Vec<u64> = overdue_entries.map(|(sequence, _)| sequence).collect();
         overdue_entries.sort_unstable_by_key(|sequence| std::cmp::Reverse(*sequence));
         let newest_first = overdue_entries.into_iter().flat_map(|sequence| {
-            let pending = self.tallies.get(&sequence).into_iter().flat_map(Tally::pending);
+            let pending = self.tallies.get(&sequence).into_iter().flat_map(Tally::pending_leaves);
             let pending = pending.zip(0..).map(|(leaf, index)| (sequence, index, leaf.exchange));
-            pending.collect::<Vec<DisputedMailSortKey>>().into_iter().rev()
+            pending.collect::<Vec<ContestedSortKey>>().into_iter().rev()
         });
         let candidates = newest_first.filter(|sort_key| cursor.is_none_or(|cursor| *sort_key < cursor));
         let is_retry_due = |engine: &Self, exchange: &ExchangeId| {
             is_retry_due(exchange) && engine.round_timed_out(exchange, &timeout_of)
         };
-        let mut contested: Vec<DisputedMailSortKey> =
+        let mut contested: Vec<ContestedSortKey> =
             candidates.filter(|(_, _, exchange)| is_retry_due(self, exchange)).take(max_count).collect();
         for sort_key in self.overdue_promises(min_age, cursor, max_count, is_retry_due) {
             if !contested.iter().any(|(_, _, exchange)| *exchange == sort_key.2) {
@@ -413,16 +416,16 @@ impl<F: Storage> SigningEngine<F> {
     fn overdue_promises(
         &mut self,
         min_age: Duration,
-        cursor: Option<DisputedMailSortKey>,
+        cursor: Option<ContestedSortKey>,
         max_count: usize,
         is_retry_due: impl Fn(&Self, &ExchangeId) -> bool,
-    ) -> Vec<DisputedMailSortKey> {
+    ) -> Vec<ContestedSortKey> {
         let cursor = cursor.map_or(Bound::Unbounded, Bound::Excluded);
         let promises = self.open_promises.range((Bound::Unbounded, cursor)).rev();
         let overdue = promises
             .filter(|(_, promised_at)| self.elapsed(**promised_at) >= min_age)
             .map(|(sort_key, _)| *sort_key);
-        let overdue: Vec<DisputedMailSortKey> = overdue
+        let overdue: Vec<ContestedSortKey> = overdue
             .filter(|(_, _, exchange)| is_retry_due(self, exchange))
             .take(MAX_CHECKED_EXCHANGES)
             .collect();
@@ -463,7 +466,7 @@ impl<F: Storage> SigningEngine<F> {
         id: &ExchangeId,
     ) -> Result<(VotingRoundStatus, StoredPaxosPromise), F::Error> {
         let (clock, rounds) = (self.now.clock, self.stored_state.storage().rounds(id)?);
-        let UndecidedMailState { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
+        let UndecidedMailState { certificate, receipt, evidence } = self.undecided_state(id, &rounds)?;
         let evidence = self.stored_state.without_revoked_evidence(evidence)?;
         let mut round_age = Duration::ZERO;
         let mut has_token = false;
@@ -473,7 +476,7 @@ impl<F: Storage> SigningEngine<F> {
             round_age = self
                 .loaded_at
                 .get(&last_record.sequence)
-                .map_or(ROUND_TIME, |loaded_at| self.elapsed(*loaded_at));
+                .map_or(MIN_ROUND_TIMEOUT, |loaded_at| self.elapsed(*loaded_at));
             // Other members can obtain the token only if the last round is certified in this log. Otherwise another
             // round is needed.
             has_token = self.stored_state.has_token(id)? && self.is_releasable(&last_record.into())?;
@@ -488,17 +491,13 @@ impl<F: Storage> SigningEngine<F> {
             ReasonsToRetryVoting::of(view, expires, &evidence, certified_and_receipt, clock)
         });
         let last_round = rounds.last().map(|record| record.leaf.round);
-        let round_status = VotingRoundStatus {
-            last: last_round,
-            waited: to_span(round_age),
-            token: has_token,
-            outlook: retry_reasons,
-        };
-        Ok((round_status, StoredPaxosPromise { number: 0, certificate, receipt, clock }))
+        let round_status =
+            VotingRoundStatus { last_round, round_age: to_span(round_age), has_token, retry_reasons };
+        Ok((round_status, StoredPaxosPromise { signature_number: 0, certificate, receipt, clock }))
     }
 
     /// This member's highest quorum certificate, receipt time and evidence for an exchange.
-    pub fn undecided(
+    pub fn undecided_state(
         &self,
         id: &ExchangeId,
         rounds: &[DecidedMailRecord],

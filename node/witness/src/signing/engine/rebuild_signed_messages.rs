@@ -13,7 +13,7 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use super::Storage;
 use crate::keys::{IdentityKey, Permit};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
-use crate::signing::persistent_state::{QuorumCertificateLocation, StoredPaxosPromise, name};
+use crate::signing::persistent_state::{QuorumCertificateLocation, StoredPaxosPromise, digest_of_block};
 use crate::signing::recent_trees::RecentTrees;
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{self, CountedVote, Tally};
@@ -38,20 +38,19 @@ type LeafAcknowledgements = (usize, Vec<Signed<QuorumCertificateAck>>);
 #[derive(Clone)]
 pub struct SignedMessageRebuilder<F> {
     pub member: MemberIdentity,
-    /// The member's [`Storage`].
-    pub facts: F,
+    pub storage: F,
     /// The Merkle trees of the tallies that were last loaded.
     pub recent_trees: RecentTrees,
 }
 
 impl<F: Storage> SignedMessageRebuilder<F> {
     pub(crate) const fn storage(&self) -> &F {
-        &self.facts
+        &self.storage
     }
 
     /// This member's vote on an entry, signed again from the ballot that it has stored.
     pub fn own_vote(&self, block: &AppliedEntryRecord) -> Result<Option<CountedVote>, F::Error> {
-        let Some(stored_ballot) = self.storage().chosen(block)? else { return Ok(None) };
+        let Some(stored_ballot) = self.storage().own_ballot(block)? else { return Ok(None) };
         let view = &self.member.view;
         let payload = Vote {
             cluster: view.cluster(),
@@ -60,7 +59,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
             log_size: block.log_size,
             log_root: block.log_root,
             ballot: vote_tally::root(block, &stored_ballot.leaves),
-            number: stored_ballot.number,
+            number: stored_ballot.signature_number,
         };
         let vote = self.member.identity.sign_permitted(Permit::new(payload));
         Ok(Some(CountedVote { vote, leaves: stored_ballot.leaves }))
@@ -68,7 +67,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     pub fn own_acknowledgement(&self, leaf: &Leaf) -> Result<Option<Signed<QuorumCertificateAck>>, F::Error> {
         let Leaf { exchange, round, .. } = *leaf;
-        let acknowledged = self.storage().acknowledged(&exchange, round)?;
+        let acknowledged = self.storage().acknowledged_leaf(&exchange, round)?;
         let Some((number, hash)) = acknowledged.filter(|(_, hash)| *hash == leaf.hash()) else {
             return Ok(None);
         };
@@ -83,8 +82,8 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         exchange: &ExchangeId,
         round: VotingRound,
     ) -> Result<Option<Signed<RoundChangeStatement>>, F::Error> {
-        let Some(stored_promise) = self.storage().stated(exchange, round)? else { return Ok(None) };
-        let StoredPaxosPromise { number, certificate, receipt, clock } = stored_promise;
+        let Some(stored_promise) = self.storage().stored_promise(exchange, round)? else { return Ok(None) };
+        let StoredPaxosPromise { signature_number: number, certificate, receipt, clock } = stored_promise;
         let (cluster, epoch) = (self.member.view.cluster(), self.member.view.epoch());
         let exchange = *exchange;
         let payload =
@@ -141,7 +140,9 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         let votes = self.storage().votes(&block)?;
         let mut tally = self.empty_tally(block);
         tally.restore(&self.member.view, votes);
-        Ok(tally.place_of(outcome).and_then(|leaf_index| tally.certificate(&self.member.view, leaf_index)))
+        Ok(tally
+            .leaf_index_of(outcome)
+            .and_then(|leaf_index| tally.certificate(&self.member.view, leaf_index)))
     }
 
     /// The exchange's complete highest-round quorum certificate, from whichever source it was stored.
@@ -161,30 +162,29 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         rounds: &[DecidedMailRecord],
         may_sign: bool,
     ) -> Result<Result<Option<QuorumCertificate>, RefusalToSign>, F::Error> {
-        let (location, bundle_certificate) = (self.storage().held(id)?, self.storage().received_bundle(id)?);
+        let (location, bundle_certificate) =
+            (self.storage().certificate_location(id)?, self.storage().received_bundle(id)?);
         if let Some(bundle_certificate) = bundle_certificate
             && location.is_none_or(|location| location.round <= bundle_certificate.leaf().round)
         {
             return Ok(Ok(Some(bundle_certificate)));
         }
-        let Some(QuorumCertificateLocation { round, sequence, entry: block_digest, place: leaf_index }) =
-            location
-        else {
-            return Ok(Ok(self.storage().inherited(id)?.and_then(|inherited| inherited.certificate)));
+        let Some(QuorumCertificateLocation { round, sequence, block_digest, leaf_index }) = location else {
+            return Ok(Ok(self.storage().inherited_state(id)?.and_then(|inherited| inherited.certificate)));
         };
         let ledger_record = rounds.iter().find(|record| {
-            (record.leaf.round, record.sequence, record.place) == (round, sequence, leaf_index)
+            (record.leaf.round, record.sequence, record.leaf_index) == (round, sequence, leaf_index)
         });
         let block = match ledger_record {
             Some(record) => self.storage().block(record.sequence)?,
             None => None,
         };
-        // The certificate's block is in the ledger, or was saved outside it (`left_block`). If neither, refuse:
-        // reporting a lower certificate, or none, could lead to a second verdict.
-        let refusal = RefusalToSign::Elsewhere { round };
-        let block = match block.filter(|block| name(block) == block_digest) {
+        // The certificate's block is in the ledger, or was saved outside it. If neither, refuse: reporting a lower
+        // certificate, or none, could lead to a second verdict.
+        let refusal = RefusalToSign::CertifiedBlockMissing { round };
+        let block = match block.filter(|block| digest_of_block(block) == block_digest) {
             Some(block) => block,
-            None => match self.storage().left_block(sequence, &block_digest)? {
+            None => match self.storage().saved_block(sequence, &block_digest)? {
                 Some(block) => block,
                 None => return Ok(Err(refusal)),
             },
@@ -198,14 +198,14 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     }
 
     /// All of this member's evidence for an exchange: from each of its rounds, from truncated forks and the previous
-    /// epoch ([`Storage::left`]), from certificate bundles, and a stored receipt.
+    /// epoch ([`Storage::saved_evidence`]), from certificate bundles, and a stored receipt.
     pub fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, F::Error> {
         let rounds = self.storage().rounds(exchange)?;
         let rounds = rounds.into_iter().filter(|record| record.dropped.is_none());
         let mut commands: Vec<ClientCommand> = rounds.map(|record| record.command()).collect();
-        commands.extend(self.storage().left(exchange)?);
+        commands.extend(self.storage().saved_evidence(exchange)?);
         commands.extend(self.storage().bundle_evidence(exchange)?);
-        if let Some((nro, nrr)) = self.storage().receipt(exchange)?.and_then(|receipt| receipt.signed) {
+        if let Some((nro, nrr)) = self.storage().receipt(exchange)?.and_then(|receipt| receipt.nro_and_nrr) {
             commands.push(ClientCommand { verdict: Verdict::Released, nro, evidence: Some(nrr) });
         }
         let mut distinct_commands = Vec::new();

@@ -28,8 +28,11 @@ impl<F: Storage> SigningEngine<F> {
             let Ok(nro) = Signed::<Nro>::parse(&command.nro) else { continue };
             // A Byzantine closing can postdate an inherited receipt, and no member would vote for that time yet.
             let seen_at = borrowed_time.unwrap_or(seen_at).min(self.now.clock);
-            let seen_at =
-                safety_rules::receipt_seen(seen_at, nro.payload().terms.created, view.parameters().skew);
+            let seen_at = safety_rules::reportable_receipt_time(
+                seen_at,
+                nro.payload().terms.created,
+                view.parameters().skew,
+            );
             let nrr = command.evidence.as_deref();
             if !self.stored_state.relies_on_revoked(&command)?
                 && evidence::check(view, command.verdict, &command.nro, nrr, seen_at).is_ok()
@@ -49,15 +52,16 @@ impl<F: Storage> SigningEngine<F> {
     ) -> Result<Vec<(Timestamp, ClientCommand)>, F::Error> {
         let (storage, mut receipts) = (self.stored_state.storage(), Vec::new());
         match storage.receipt(id)? {
-            Some(ReceiptArrivalRecord { seen, signed: Some((nro, nrr)) }) => {
-                receipts.push((seen, ClientCommand { verdict: Verdict::Released, nro, evidence: Some(nrr) }));
+            Some(ReceiptArrivalRecord { seen_at, nro_and_nrr: Some((nro, nrr)) }) => {
+                receipts
+                    .push((seen_at, ClientCommand { verdict: Verdict::Released, nro, evidence: Some(nrr) }));
             }
             // The time is that of a receipt in a log, but the record does not say of which one.
-            Some(ReceiptArrivalRecord { seen, signed: None }) => {
+            Some(ReceiptArrivalRecord { seen_at, nro_and_nrr: None }) => {
                 let mut commands = self.stored_state.evidence(id)?;
                 commands.retain(|command| command.verdict == Verdict::Released);
                 if self.stored_state.without_revoked_evidence(commands.clone())? == commands {
-                    receipts.extend(commands.into_iter().map(|command| (seen, command)));
+                    receipts.extend(commands.into_iter().map(|command| (seen_at, command)));
                 }
             }
             None => {}
@@ -68,7 +72,7 @@ impl<F: Storage> SigningEngine<F> {
             let leaf = &record.leaf;
             // If this member voted for the leaf in round 1, the entry arrived within one skew of the leaf's time.
             let has_voted = leaf.round == VotingRound::FIRST
-                && storage.signed(id, leaf.round)?.voted == Some(leaf.hash());
+                && storage.prior_signatures(id, leaf.round)?.voted == Some(leaf.hash());
             let seen_at = arrived_at.or(has_voted.then_some(leaf.time)).unwrap_or(self.now.clock);
             receipts.push((seen_at, record.command()));
         }

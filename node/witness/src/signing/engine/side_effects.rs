@@ -13,8 +13,8 @@ use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{ReceivedVote, Tally, VoteBitmap};
 
 /// A write that must be synced atomically before it is passed to
-/// [`SigningEngine::synced`](super::SigningEngine::synced). That call produces the signatures and messages that depend
-/// on it.
+/// [`SigningEngine::on_synced`](super::SigningEngine::on_synced). That call produces the signatures and messages that
+/// depend on it.
 #[derive(Clone, Debug)]
 pub enum DurableWrite {
     /// Which leaves of these entries this member votes for, and when it first saw the receipts among the others.
@@ -24,7 +24,7 @@ pub enum DurableWrite {
         /// All entries that were examined.
         blocks: Vec<AppliedEntryRecord>,
         /// Those on which it votes.
-        choices: Vec<(AppliedEntryRecord, VoteBitmap)>,
+        ballots: Vec<(AppliedEntryRecord, VoteBitmap)>,
         /// Receipts that it does not vote for.
         receipts: Vec<(ExchangeId, Timestamp)>,
     },
@@ -32,31 +32,29 @@ pub enum DurableWrite {
     Certificates {
         tallies: Vec<(Tally, VoteBitmap)>,
         /// The new checkpoint, if it has advanced: the last entry whose log root a quorum has signed.
-        vouched: Option<u64>,
+        checkpoint: Option<u64>,
     },
     /// This member's acknowledgements of the certificates of these leaves.
     Acknowledged {
-        /// Those that it had not acknowledged before.
-        fresh: Vec<Leaf>,
+        newly_acknowledged: Vec<Leaf>,
         /// All leaves whose acknowledgements are to be broadcast.
         leaves: Vec<Leaf>,
     },
     /// A quorum's acknowledgements for each of these recorded outcomes.
-    Quorums(Vec<(RecordedMailOutcome, Vec<Signed<QuorumCertificateAck>>)>),
+    AcknowledgementQuorums(Vec<(RecordedMailOutcome, Vec<Signed<QuorumCertificateAck>>)>),
     /// A statement, its promise, and the commands that opened earlier rounds.
     Statement {
         exchange: ExchangeId,
         round: VotingRound,
-        stated: StoredPaxosPromise,
+        promise: StoredPaxosPromise,
         /// Saved because they could be lost with the ledger.
         openings: Vec<NewRoundJustification>,
     },
     /// A marker that this member was rolled back.
     RolledBack {
-        /// The last signature number in its own records.
-        own: u64,
+        own_counter: u64,
         /// The higher number found on one of its signatures.
-        found: u64,
+        reported_counter: u64,
     },
 }
 
@@ -64,29 +62,34 @@ pub enum DurableWrite {
 #[derive(Clone, Debug)]
 pub enum OutgoingMessage {
     /// To all other members: votes.
-    Cast(Vec<ReceivedVote>),
+    Votes(Vec<ReceivedVote>),
     /// To all other members: acknowledgements.
-    Acknowledge(Vec<Signed<QuorumCertificateAck>>),
+    Acknowledgements(Vec<Signed<QuorumCertificateAck>>),
     /// To all other members: a request for their votes and acknowledgements on this entry.
-    Ask(u64),
+    RequestVotes(u64),
     /// To the store: a member's signed message with its number, for rollback detection.
-    Note { signer: KeyId, number: u64, bytes: Vec<u8> },
+    RecordSignature { signer: KeyId, signature_number: u64, bytes: Vec<u8> },
     /// To the Raft log: this member has lost the record of its signatures, and perhaps the log too.
-    SetBack,
+    StateLost,
     /// To the tasks that wait for this exchange: check again.
     Wake(ExchangeId),
     /// To all waiting tasks: check again.
     WakeAll,
     /// To the task that requests missing votes: an entry was loaded that may lack some.
-    TakenUp,
+    TallyLoaded,
     /// To the sequencer: all leaves of this entry are certified.
     Certified(u64),
     /// To the misbehaviour reporter: two votes of one member that may contradict each other.
     Contradiction(Box<[Signed<Vote>; 2]>),
     /// To the misbehaviour reporter: member `from` sent a message with an invalid signature.
-    Forged { from: u16, what: String, bytes: Vec<u8> },
+    Forged { from: u16, description: String, bytes: Vec<u8> },
     /// To operators: a refusal to sign.
-    Refused { asked: SigningRequestKind, exchange: ExchangeId, round: VotingRound, refusal: RefusalToSign },
+    Refused {
+        request_kind: SigningRequestKind,
+        exchange: ExchangeId,
+        round: VotingRound,
+        refusal: RefusalToSign,
+    },
     /// To the log file.
     Report(RateLimitedWarning),
 }
@@ -111,8 +114,7 @@ pub enum SigningRequestKind {
 }
 
 impl SigningRequestKind {
-    /// The kind's name in lower case.
-    pub const fn word(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Vote => "vote",
             Self::Statement => "statement",
@@ -138,7 +140,7 @@ mod tests {
 
     #[test]
     fn signing_requests_keep_their_names_in_the_api() {
-        let names = [Vote, Statement, Acknowledgement, Share].map(SigningRequestKind::word);
+        let names = [Vote, Statement, Acknowledgement, Share].map(SigningRequestKind::name);
         assert_eq!(names, ["vote", "statement", "acknowledgement", "share"]);
     }
 }

@@ -16,8 +16,7 @@ use crate::epoch::revocations::RevocationsInForce;
 use crate::epoch::tenure::{InheritedMailStatus, Tenure};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::signing::persistent_state::{
-    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord,
-    StoredPaxosPromise,
+    PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord, StoredBallot, StoredPaxosPromise,
 };
 use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use crate::signing::vote_tally::CountedVote;
@@ -39,40 +38,42 @@ pub trait Storage {
 
     fn tenure(&self) -> &Tenure;
     fn revocations(&self) -> &RevocationsInForce;
-    /// The [`closing::status`](crate::epoch::closing::status) of an older exchange.
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
+    /// The [`closing::inherited_status`](crate::epoch::closing::inherited_status) of an older exchange.
+    fn inherited_status(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
 
     // The witness database: this member's own choices. Each is synced before it is signed, and must survive crashes,
     // truncations and snapshots. A member that forgets one can sign its opposite.
 
-    /// This member's signature counter: the number of its last signed message.
-    fn number(&self) -> Result<u64, Self::Error>;
-    /// The longest evidence log that it has signed.
-    fn log(&self) -> Result<Option<MerkleTreeHead>, Self::Error>;
+    /// The number of this member's last signed message.
+    fn signature_counter(&self) -> Result<u64, Self::Error>;
+    fn longest_signed_log(&self) -> Result<Option<MerkleTreeHead>, Self::Error>;
     /// The last entry that it has chosen a ballot for.
-    fn last_chosen(&self) -> Result<u64, Self::Error>;
+    fn last_voted_sequence(&self) -> Result<u64, Self::Error>;
     /// The latest time of an entry in which it has voted for a leaf.
-    fn latest_ballot(&self) -> Result<Timestamp, Self::Error>;
+    fn latest_ballot_time(&self) -> Result<Timestamp, Self::Error>;
     /// The latest creation time of a mail on which it has voted in a direct round.
     fn latest_direct_creation(&self) -> Result<Timestamp, Self::Error>;
     /// `None` if it has chosen no ballot for this sequence, for any block; otherwise whether the ballot has a leaf.
-    fn chose(&self, sequence: u64) -> Result<Option<bool>, Self::Error>;
+    fn has_nonempty_ballot(&self, sequence: u64) -> Result<Option<bool>, Self::Error>;
     /// The ballot that it chose for exactly this block.
-    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Self::Error>;
+    fn own_ballot(&self, block: &AppliedEntryRecord) -> Result<Option<StoredBallot>, Self::Error>;
     /// What it has signed about an exchange in this round.
-    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Self::Error>;
+    fn prior_signatures(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<PriorSignatures, Self::Error>;
     /// The highest round in which it has voted on an exchange.
     fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Self::Error>;
-    /// The exchanges for which it has promised a round.
-    fn all_promised(&self) -> Result<Vec<ExchangeId>, Self::Error>;
+    fn promised_exchanges(&self) -> Result<Vec<ExchangeId>, Self::Error>;
     /// Its stored statement for an exchange and round.
-    fn stated(
+    fn stored_promise(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
     ) -> Result<Option<StoredPaxosPromise>, Self::Error>;
     /// What it has acknowledged for an exchange and round: the number, and the leaf's hash.
-    fn acknowledged(
+    fn acknowledged_leaf(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -90,22 +91,24 @@ pub trait Storage {
         round: VotingRound,
     ) -> Result<Vec<Signed<QuorumCertificateAck>>, Self::Error>;
     /// The location of an exchange's highest-round quorum certificate.
-    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
+    fn certificate_location(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
     /// The highest-round quorum certificate received in a bundle from another member.
     fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Self::Error>;
     /// A block saved from a truncated fork or with a certificate, by its
-    /// [`name`](crate::signing::persistent_state::name).
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Self::Error>;
+    /// [`digest_of_block`](crate::signing::persistent_state::digest_of_block).
+    fn saved_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Self::Error>;
     /// The first receipt that was seen for an exchange.
     fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Self::Error>;
     /// Evidence for an exchange from truncated forks and from the previous epoch.
-    fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
-    /// The exchanges that have such evidence.
-    fn all_left(&self) -> Result<Vec<ExchangeId>, Self::Error>;
+    fn saved_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
+    fn exchanges_with_saved_evidence(&self) -> Result<Vec<ExchangeId>, Self::Error>;
     /// The evidence that came with other members' quorum certificates, or in direct rounds.
     fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
     /// The exchange's state as imported from the closings of the previous epoch.
-    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error>;
+    fn inherited_state(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error>;
 
     // The witness database: the progress of recovery from forks, which outlasts the truncations that it causes.
 
@@ -114,17 +117,16 @@ pub trait Storage {
     /// The number of consecutive truncations that were not followed by a new checkpoint.
     fn unsuccessful_truncations(&self) -> Result<u64, Self::Error>;
     /// Each member's highest known signature number at the time of this member's last truncation.
-    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Self::Error>;
+    fn counters_at_truncation(&self) -> Result<BTreeMap<KeyId, u64>, Self::Error>;
 
     // The ledger. A crash can lose its last writes, and a truncation or snapshot can replace entries. So a missing
     // record here never shows that this member has signed nothing.
 
     /// The ledger's edition, which changes when a snapshot or a truncation may have replaced entries.
     fn edition(&self) -> u64;
-    /// The sequence of the last applied entry.
-    fn last(&self) -> u64;
+    fn last_applied(&self) -> u64;
     /// The last entry that arrived in a snapshot.
-    fn taken(&self) -> u64;
+    fn last_snapshot_sequence(&self) -> u64;
     /// The votes on this entry that arrived with a snapshot, if the snapshot ended at this entry.
     fn checkpoint_votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
     /// The record of an applied entry.
@@ -159,7 +161,7 @@ pub trait Storage {
     // Memory, which a restart clears.
 
     /// The sequence up to which others may have entries that this member cannot get.
-    fn beyond(&self) -> u64;
+    fn last_conflicting_sequence(&self) -> u64;
     /// Whether a task is waiting for this exchange.
     fn is_awaited(&self, exchange: &ExchangeId) -> bool;
 }

@@ -13,7 +13,8 @@ use fairpost_proto::vote::Vote;
 use tracing::info;
 
 use super::{
-    DurableWrite, OutgoingMessage, ROUND_TIME, RateLimitedWarning, SigningEngine, SigningRequestKind, Storage,
+    DurableWrite, MIN_ROUND_TIMEOUT, OutgoingMessage, RateLimitedWarning, SigningEngine, SigningRequestKind,
+    Storage,
 };
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::messages::signer::SignerError;
@@ -36,14 +37,14 @@ pub enum AddVoteResult {
     /// No honest member sends it: its signature is invalid, or it belongs to another cluster or view.
     Forged,
     /// The vote is a duplicate, or was not counted.
-    Nothing,
+    Ignored,
 }
 
 impl<F: Storage> SigningEngine<F> {
     /// Reloads the latest entries that were voted on before this start, which may lack certificates or
     /// acknowledgements. Returns their range, whose end is the first entry to vote on.
     pub fn resume(&mut self) -> Result<Range<u64>, F::Error> {
-        self.last_voted_at_start = self.stored_state.storage().last_chosen()?;
+        self.last_voted_at_start = self.stored_state.storage().last_voted_sequence()?;
         self.fork_detector = self.load_fork_detector()?;
         // A ledger that ends before the last voted entry was rebuilt, and may have different entries after the
         // checkpoint.
@@ -56,7 +57,7 @@ impl<F: Storage> SigningEngine<F> {
             let edition = self.stored_state.storage().edition();
             if let Some(block) = self.stored_state.storage().block(sequence)? {
                 self.start_round_timers(&block);
-                self.load(edition, block)?;
+                self.load_block(edition, block)?;
                 self.mark_superseded(sequence)?;
             }
         }
@@ -72,9 +73,9 @@ impl<F: Storage> SigningEngine<F> {
     ///
     /// A snapshot's last entry is not skipped. Its ballot is empty, but signs the log that this member has rebuilt,
     /// which helps the next member that receives a snapshot to verify it.
-    pub fn skip(&mut self, next_sequence: u64, last_applied: u64) -> u64 {
+    pub fn skip_entries(&mut self, next_sequence: u64, last_applied: u64) -> u64 {
         let resume_at = if self.may_sign() {
-            let snapshot_end = self.stored_state.storage().taken();
+            let snapshot_end = self.stored_state.storage().last_snapshot_sequence();
             snapshot_end.min(last_applied).max(next_sequence)
         } else {
             last_applied.saturating_sub(TALLY_CACHE_SIZE as u64).max(next_sequence)
@@ -103,15 +104,16 @@ impl<F: Storage> SigningEngine<F> {
         let end = last_applied.min(next_sequence + MAX_BATCH_ENTRIES as u64 - 1);
         let (mut blocks, mut ballots, mut receipts) = (Vec::new(), Vec::new(), Vec::new());
         let edition = self.stored_state.storage().edition();
-        let mut longest_signed_log = self.stored_state.storage().log()?;
+        let mut longest_signed_log = self.stored_state.storage().longest_signed_log()?;
         for sequence in next_sequence..=end {
             // A block is written atomically with the ledger's state, so there is no point in waiting for a missing one.
             let Some(block) = self.stored_state.storage().block(sequence)? else { continue };
-            // Skip a sequence at which this member has voted for any leaf (`chose`), even if a fork has replaced the
-            // entry, and a block that already has its ballot (`chosen`).
+            // Skip a sequence at which this member has voted for any leaf, even if a fork has replaced the
+            // entry, and a block that already has its ballot.
             let storage = self.stored_state.storage();
             let has_voted = sequence <= self.last_voted_at_start
-                && (storage.chose(sequence)? == Some(true) || storage.chosen(&block)?.is_some());
+                && (storage.has_nonempty_ballot(sequence)? == Some(true)
+                    || storage.own_ballot(&block)?.is_some());
             if !has_voted
                 && let Some(leaves) = self.choose_ballot(&block, longest_signed_log, &mut receipts)?
             {
@@ -124,7 +126,7 @@ impl<F: Storage> SigningEngine<F> {
             self.on_ballots_synced(edition, blocks)?;
         } else {
             self.has_unsynced_ballots = true;
-            self.writes.push_back(DurableWrite::Ballots { edition, blocks, choices: ballots, receipts });
+            self.writes.push_back(DurableWrite::Ballots { edition, blocks, ballots, receipts });
         }
         Ok(end + 1)
     }
@@ -187,13 +189,17 @@ impl<F: Storage> SigningEngine<F> {
         raft_index: u64,
         entry_seen_at: Option<Timestamp>,
     ) -> Result<Result<(), RefusalToSign>, F::Error> {
-        let prior_signatures = self.stored_state.storage().signed(&leaf.exchange, leaf.round)?;
-        let receipt = self.stored_state.storage().receipt(&leaf.exchange)?.map(|receipt| receipt.seen);
+        let prior_signatures = self.stored_state.storage().prior_signatures(&leaf.exchange, leaf.round)?;
+        let receipt = self.stored_state.storage().receipt(&leaf.exchange)?.map(|receipt| receipt.seen_at);
         let arrival_times = MailFirstSeenTimes { entry: entry_seen_at, receipt };
         let skew = self.stored_state.member.view.parameters().skew;
         let inheritance_check =
-            self.stored_state.storage().inherited(&leaf.exchange)?.map_or(Ok(()), |state| {
-                safety_rules::may_vote_on_inherited(state.certificate.is_some(), state.voted, leaf.round)
+            self.stored_state.storage().inherited_state(&leaf.exchange)?.map_or(Ok(()), |state| {
+                safety_rules::may_vote_on_inherited(
+                    state.certificate.is_some(),
+                    state.voted_round,
+                    leaf.round,
+                )
             });
         let time_check = self.check_leaf_time(leaf, raft_index)?;
         Ok(inheritance_check
@@ -208,7 +214,7 @@ impl<F: Storage> SigningEngine<F> {
             return Ok(Ok(()));
         }
         let skew = self.stored_state.member.view.parameters().skew;
-        if let Err(refusal) = safety_rules::may_date(leaf, self.now.clock, skew)
+        if let Err(refusal) = safety_rules::check_not_postdated(leaf, self.now.clock, skew)
             && !self.stored_state.repeats_certificate(leaf, raft_index)
             && !is_disabled!(self.stored_state.storage(), Postdating)
         {
@@ -221,7 +227,7 @@ impl<F: Storage> SigningEngine<F> {
             .and_then(|record| Signed::<Nro>::parse(&record.nro).ok());
         let grace = self.stored_state.member.view.parameters().grace;
         // Without an NRO the evidence is erased, so there can be no proof and the time does not matter.
-        Ok(nro.map_or(Ok(()), |nro| safety_rules::may_prove(leaf, nro.payload().terms.expires, grace)))
+        Ok(nro.map_or(Ok(()), |nro| safety_rules::check_provable(leaf, nro.payload().terms.expires, grace)))
     }
 
     /// Loads these entries' tallies and broadcasts this member's votes, once its choices are on disk.
@@ -237,7 +243,7 @@ impl<F: Storage> SigningEngine<F> {
             self.supersede_earlier_rounds(&block)?;
             self.start_round_timers(&block);
             let (sequence, leaves) = (block.sequence, block.leaves.clone());
-            own_votes.extend(self.load(edition, block)?);
+            own_votes.extend(self.load_block(edition, block)?);
             // A tally that was loaded earlier may be complete already, and then no further vote would wake its waiters.
             if self.tallies.get(&sequence).is_some_and(Tally::is_complete) {
                 self.wake_waiters(sequence, leaves.iter().map(|leaf| leaf.exchange));
@@ -247,20 +253,21 @@ impl<F: Storage> SigningEngine<F> {
         let outgoing_votes: Vec<ReceivedVote> =
             own_votes.iter().filter(|vote| !vote.leaves.is_empty()).map(ReceivedVote::from).collect();
         if !outgoing_votes.is_empty() {
-            self.messages.push(OutgoingMessage::Cast(outgoing_votes));
+            self.messages.push(OutgoingMessage::Votes(outgoing_votes));
         }
         Ok(())
     }
 
     /// Takes the votes that arrived before their entries, for entries up to `last_applied`.
-    pub fn take_early(&mut self, last_applied: u64) -> Vec<(u16, ReceivedVote)> {
+    pub fn take_early_votes(&mut self, last_applied: u64) -> Vec<(u16, ReceivedVote)> {
         let still_early = self.early_votes.split_off(&last_applied.saturating_add(1));
         std::mem::replace(&mut self.early_votes, still_early).into_values().flatten().collect()
     }
 
     /// Counts a vote received from member `from`.
-    pub fn count(&mut self, from: u16, received: ReceivedVote) -> Result<AddVoteResult, F::Error> {
-        let (sequence, last_applied) = (received.vote.payload().sequence, self.stored_state.storage().last());
+    pub fn count_vote(&mut self, from: u16, received: ReceivedVote) -> Result<AddVoteResult, F::Error> {
+        let (sequence, last_applied) =
+            (received.vote.payload().sequence, self.stored_state.storage().last_applied());
         if sequence <= last_applied {
             return self.add_to_tally(sequence, from, received);
         }
@@ -273,7 +280,7 @@ impl<F: Storage> SigningEngine<F> {
                 buffered_votes.push((from, received));
             }
         }
-        Ok(AddVoteResult::Nothing)
+        Ok(AddVoteResult::Ignored)
     }
 
     fn add_to_tally(
@@ -284,7 +291,7 @@ impl<F: Storage> SigningEngine<F> {
     ) -> Result<AddVoteResult, F::Error> {
         self.load_tally(sequence)?;
         let view = Arc::clone(&self.stored_state.member.view);
-        let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(AddVoteResult::Nothing) };
+        let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(AddVoteResult::Ignored) };
         // A bitmap that does not fit counts as empty: the vote may be from a fork in which this entry has a different
         // number of leaves.
         let leaf_count = tally.block().leaves.len();
@@ -293,7 +300,7 @@ impl<F: Storage> SigningEngine<F> {
         let (local_root, vote) = (tally.block().log_root, received.vote.clone());
         let (signer, voted_root) = (*vote.signer(), vote.payload().log_root);
         match tally.add(&view, CountedVote { vote: received.vote, leaves }) {
-            Ok(false) => Ok(AddVoteResult::Nothing),
+            Ok(false) => Ok(AddVoteResult::Ignored),
             Ok(true) => {
                 self.record_signature(signer, vote.payload().number, vote.bytes())?;
                 self.compare_logs(&vote, local_root != voted_root);
@@ -331,14 +338,14 @@ impl<F: Storage> SigningEngine<F> {
             problem: reason,
         }));
         match problem {
-            InvalidVoteReason::Equivocation { both: both_votes } => {
+            InvalidVoteReason::Equivocation { votes: both_votes } => {
                 self.messages.push(OutgoingMessage::Contradiction(both_votes))
             }
             InvalidVoteReason::Signer(SignerError::Signature(_)) => {
                 let description = format!("a vote on entry {sequence} with a forged signature of {signer}");
                 self.messages.push(OutgoingMessage::Forged {
                     from,
-                    what: description,
+                    description,
                     bytes: vote.bytes().to_vec(),
                 });
                 return Ok(AddVoteResult::Forged);
@@ -352,7 +359,7 @@ impl<F: Storage> SigningEngine<F> {
             }
             _ => {}
         }
-        Ok(AddVoteResult::Nothing)
+        Ok(AddVoteResult::Ignored)
     }
 
     /// Checks whether the author of this verified vote has signed a different root for the same log size.
@@ -380,14 +387,15 @@ impl<F: Storage> SigningEngine<F> {
             // Store a checkpoint's votes even if they certify no leaf: the receiver of a snapshot that ends there needs
             // them.
             let is_checkpoint = new_checkpoint == Some(tally.block().sequence);
-            let certified_leaves =
-                tally.unstored(&view).or_else(|| is_checkpoint.then(|| tally.certified(&view)))?;
+            let certified_leaves = tally
+                .unstored_certificates(&view)
+                .or_else(|| is_checkpoint.then(|| tally.certified(&view)))?;
             Some((tally.clone(), certified_leaves))
         });
         let tallies: Vec<(Tally, VoteBitmap)> = to_write.collect();
         self.latest_checkpoint = self.latest_checkpoint.max(new_checkpoint.unwrap_or_default());
         if !tallies.is_empty() {
-            self.writes.push_back(DurableWrite::Certificates { tallies, vouched: new_checkpoint });
+            self.writes.push_back(DurableWrite::Certificates { tallies, checkpoint: new_checkpoint });
         }
     }
 
@@ -398,7 +406,8 @@ impl<F: Storage> SigningEngine<F> {
         // Entries from a snapshot are checkpointed anyway, and do not show that this member can follow the log from
         // there.
         checkpoints.max().filter(|sequence| {
-            *sequence > self.stored_state.storage().taken() && *sequence > self.latest_checkpoint
+            *sequence > self.stored_state.storage().last_snapshot_sequence()
+                && *sequence > self.latest_checkpoint
         })
     }
 
@@ -412,7 +421,7 @@ impl<F: Storage> SigningEngine<F> {
             let sequence = synced_tally.block().sequence;
             let tally = self.tallies.get_mut(&sequence).filter(|tally| tally.block() == synced_tally.block());
             let Some(tally) = tally else { continue };
-            let newly_certified = tally.keep(synced_tally, certified_leaves);
+            let newly_certified = tally.mark_certificates_stored(synced_tally, certified_leaves);
             if newly_certified.iter().any(|leaf| leaf.round > VotingRound::FIRST) {
                 entries_to_acknowledge.push(sequence);
             }
@@ -432,12 +441,12 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Requests votes that have been missing for a while. Returns whether any are missing.
-    pub fn repair(&mut self) -> bool {
+    pub fn request_missing_votes(&mut self) -> bool {
         let view = Arc::clone(&self.stored_state.member.view);
         // Skip tallies that have every member's vote and need no acknowledgements: a request cannot help them.
         let incomplete_tallies = self.tallies.values().filter(|tally| {
             tally.lacks_acknowledgements()
-                || !tally.missing(&view).is_empty() && tally.pending().next().is_some()
+                || !tally.missing_voters(&view).is_empty() && tally.pending_leaves().next().is_some()
         });
         let mut requests: Vec<(bool, u64)> =
             incomplete_tallies.map(|tally| (self.has_waiters(tally), tally.block().sequence)).collect();
@@ -449,13 +458,13 @@ impl<F: Storage> SigningEngine<F> {
         let is_any_missing = !requests.is_empty() || !fork_probes.is_empty();
         // No member broadcasts votes on an entry without leaves, so the checkpoint can lag. The votes on the last entry
         // advance it, because they cover the whole log.
-        let (checkpoint, last_applied) = (self.checkpoint(), self.stored_state.storage().last());
+        let (checkpoint, last_applied) = (self.checkpoint(), self.stored_state.storage().last_applied());
         let checkpoint_candidate =
             (last_applied.saturating_sub(checkpoint) >= MAX_CHECKPOINT_LAG).then_some(last_applied);
         // The requests also go to members that have voted, which may have the votes of unreachable ones.
         let sequences =
             requests.into_iter().map(|(_, sequence)| sequence).chain(fork_probes).chain(checkpoint_candidate);
-        self.messages.extend(sequences.map(OutgoingMessage::Ask));
+        self.messages.extend(sequences.map(OutgoingMessage::RequestVotes));
         is_any_missing
     }
 
@@ -476,7 +485,11 @@ impl<F: Storage> SigningEngine<F> {
 
     /// Loads an entry's tally, and returns this member's own vote in it. Does nothing if the ledger's edition is no
     /// longer `edition`, from which the block was read.
-    pub fn load(&mut self, edition: u64, block: AppliedEntryRecord) -> Result<Option<CountedVote>, F::Error> {
+    pub fn load_block(
+        &mut self,
+        edition: u64,
+        block: AppliedEntryRecord,
+    ) -> Result<Option<CountedVote>, F::Error> {
         let own_vote = if self.may_sign() { self.stored_state.own_vote(&block)? } else { None };
         self.discard_stale_tallies();
         if self.ledger_edition != edition {
@@ -499,7 +512,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(own_vote)
     }
 
-    /// Loads an entry's tally, so that its votes are counted. `TakenUp` wakes the task that requests missing ones.
+    /// Loads an entry's tally, so that its votes are counted. `TallyLoaded` wakes the task that requests missing ones.
     pub fn load_tally(&mut self, sequence: u64) -> Result<(), F::Error> {
         if self.tallies.contains_key(&sequence) {
             return Ok(());
@@ -511,13 +524,13 @@ impl<F: Storage> SigningEngine<F> {
         // Backdate a reloaded entry by the initial round timeout. Otherwise a Byzantine member could restart the timer
         // by forcing evictions, and no member would ever give a statement.
         if sequence <= self.last_processed
-            && let Some(backdated_at) = self.now.instant.checked_sub(ROUND_TIME)
+            && let Some(backdated_at) = self.now.instant.checked_sub(MIN_ROUND_TIMEOUT)
         {
             self.loaded_at.entry(sequence).or_insert(backdated_at);
         }
-        self.load(edition, block)?;
+        self.load_block(edition, block)?;
         self.mark_superseded(sequence)?;
-        self.messages.push(OutgoingMessage::TakenUp);
+        self.messages.push(OutgoingMessage::TallyLoaded);
         Ok(())
     }
 
@@ -530,7 +543,7 @@ impl<F: Storage> SigningEngine<F> {
     ) -> Result<Option<T>, F::Error> {
         self.load_tally(outcome.sequence)?;
         let tally = self.tallies.get(&outcome.sequence);
-        Ok(tally.and_then(|tally| read(tally, tally.place_of(outcome)?)))
+        Ok(tally.and_then(|tally| read(tally, tally.leaf_index_of(outcome)?)))
     }
 
     /// Whether a task waits for a certificate of this entry.

@@ -19,7 +19,7 @@ use crate::simulation::member_storage::{MemberStorage, ReadResult, SigningError}
 
 impl DirectStorage for MemberStorage {
     fn direct_vote_number(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<Option<u64>> {
-        Ok(self.disk(|disk| disk.direct_votes.get(&(*exchange, round)).map(|vote| vote.number)))
+        Ok(self.disk(|disk| disk.direct_votes.get(&(*exchange, round)).map(|vote| vote.signature_number)))
     }
 
     fn logged_revocation(&self, certificate: &Digest) -> ReadResult<Option<Vec<u8>>> {
@@ -34,7 +34,7 @@ impl Disk {
             self.mails_to_drive.insert(exchange);
         }
         if let Some((certificate, approved)) = write.revocation {
-            let revocation = DatedRevocation { since: Timestamp::EPOCH, approved: approved.into() };
+            let revocation = DatedRevocation { revoked_at: Timestamp::EPOCH, approved: approved.into() };
             self.epoch.synced_revocations.insert(certificate, revocation);
         }
         match write.receipt {
@@ -97,7 +97,7 @@ impl Run<'_> {
         let (request, now) = (AdvanceRequest::parse(&request.to_bytes()).unwrap(), member.now(self.clock));
         let call = VerifiedCall::new(view, caller as u16, request, now.clock)?;
         let repeats_certificate = call.repeats_certificate();
-        member.engine.at(now);
+        member.engine.set_time(now);
         let batch = member.engine.advance(vec![call], false).unwrap();
         for vote in batch.writes().filter_map(|write| write.vote) {
             let is_postdated = vote.leaf.time > now.clock.plus(view.parameters().skew);
@@ -111,7 +111,7 @@ impl Run<'_> {
         for write in batch.writes() {
             storage.disk(|disk| disk.write_direct(write, disabled_rule));
             if disabled_rule != Some(DisabledSafetyRule::DirectCounter) {
-                storage.disk(|disk| disk.number = batch.number());
+                storage.disk(|disk| disk.number = batch.signature_counter());
             }
             if write.needs_driver() {
                 self.schedule_own_driver(member, write.exchange);
@@ -128,7 +128,7 @@ impl Run<'_> {
         self.write_step(index, &batch);
         let member = &mut self.members[index];
         let PermittedReply { mut reply, share_permit } =
-            member.engine.direct_synced(batch).remove(0).unwrap();
+            member.engine.on_direct_batch_synced(batch).remove(0).unwrap();
         member.sync(&mut self.network);
         for vote in &reply.progress.votes {
             let stored_vote = member.storage.disk(|disk| {
@@ -164,7 +164,11 @@ impl Run<'_> {
         let mut request = super::request(self.inputs.exchanges[0], Vec::new());
         request.progress.revocation = Some(revocation.to_bytes());
         self.call(member, member, &request).unwrap();
-        self.members[member].storage.revocations().durable(&revocation.revocation().certificate).is_some()
+        self.members[member]
+            .storage
+            .revocations()
+            .synced_revocation(&revocation.revocation().certificate)
+            .is_some()
     }
 
     /// Erases the evidence of the settled mails whose retention period has ended.
@@ -177,7 +181,7 @@ impl Run<'_> {
             {
                 member.storage.disk(|disk| {
                     if disk.direct_evidence.remove(exchange).is_some() {
-                        disk.receipts.entry(*exchange).and_modify(|receipt| receipt.signed = None);
+                        disk.receipts.entry(*exchange).and_modify(|receipt| receipt.nro_and_nrr = None);
                         disk.unsynced_tokens.retain(|(id, _)| id != exchange);
                     }
                 });

@@ -89,9 +89,9 @@ fn an_outage_leaves_no_promise() {
     run.members[2].engine.lock().unwrap();
     run.admit(0, first, inputs.commands[&(1, Verdict::Withdrawn)].clone());
     run.play_direct(60_000);
-    run.members[2].engine.unlocked();
+    run.members[2].engine.on_share_unlocked();
     run.play_direct(9_900);
-    assert!(run.members.iter().all(|member| member.storage.all_promised().unwrap().is_empty()));
+    assert!(run.members.iter().all(|member| member.storage.promised_exchanges().unwrap().is_empty()));
     run.play_direct(5_000);
     assert_eq!(run.check_proofs(&first), Verdict::Withdrawn);
 }
@@ -106,7 +106,7 @@ fn a_clock_alarm_withholds_the_statement() {
         .into();
     let call = VerifiedCall::new(&inputs.world.view, 1, request, run.time()).unwrap();
     let (now, engine) = (run.members[0].now(run.clock), &mut run.members[0].engine);
-    engine.at(now);
+    engine.set_time(now);
     for has_clock_alarm in [true, false] {
         let batch = engine.advance(vec![call.clone(), call.clone()], has_clock_alarm).unwrap();
         assert_eq!(batch.writes().count(), usize::from(!has_clock_alarm));
@@ -114,7 +114,7 @@ fn a_clock_alarm_withholds_the_statement() {
             engine.advance(Vec::new(), false).is_err() && engine.vote(1, 1).is_err(),
             "a write is outstanding"
         );
-        let replies = engine.direct_synced(batch);
+        let replies = engine.on_direct_batch_synced(batch);
         assert!(replies[0].as_ref().unwrap().reply.progress.statements.is_empty(), "nothing was written");
         assert!(replies[1].is_err(), "a batch has one step for each mail");
     }
@@ -271,8 +271,11 @@ fn interrupt_a_vote(
 fn sign_a_start_before_the_sync(disabled_rule: Option<DisabledSafetyRule>) {
     let (has_signed_start, has_voted) = interrupt_a_vote(disabled_rule, |run, member| {
         let member = &run.members[member];
-        member.storage.tenure().end(EpochEndTime { with: Timestamp::EPOCH, is_agreed: false });
-        !member.rebuilder.has_any_since(Timestamp::EPOCH, run.skew()).unwrap()
+        member
+            .storage
+            .tenure()
+            .set_end(EpochEndTime { last_creation_time: Timestamp::EPOCH, is_agreed: false });
+        !member.rebuilder.may_have_voted_since(Timestamp::EPOCH, run.skew()).unwrap()
     });
     assert!(has_signed_start && !has_voted, "a vote on a mail of the next epoch");
 }
@@ -290,7 +293,10 @@ fn one_check_of_the_bounds_would_miss_a_start() {
 
 fn freeze_before_the_sync(disabled_rule: Option<DisabledSafetyRule>) {
     let (has_frozen, has_voted) = interrupt_a_vote(disabled_rule, |run, member| {
-        run.members[member].storage.tenure().end(EpochEndTime { with: Timestamp::MAX, is_agreed: true });
+        run.members[member]
+            .storage
+            .tenure()
+            .set_end(EpochEndTime { last_creation_time: Timestamp::MAX, is_agreed: true });
         run.members[member].engine.freeze()
     });
     assert!(has_voted && !has_frozen, "a vote that a closing can lack");

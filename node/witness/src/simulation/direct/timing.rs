@@ -158,10 +158,10 @@ impl Run<'_> {
             (self.members[member].storage.clone(), *verdicts.choose(&mut self.random).unwrap());
         let commands = [self.inputs.commands[&(number, verdict)].clone().into()];
         let state = || {
-            let promised = storage.signed(&exchange, VotingRound::FIRST).unwrap().promised;
+            let promised = storage.prior_signatures(&exchange, VotingRound::FIRST).unwrap().promised;
             let voted =
                 storage.disk(|disk| disk.voted.keys().filter(|(_, round)| !is_direct(*round)).count());
-            (voted, promised, storage.held(&exchange).unwrap())
+            (voted, promised, storage.certificate_location(&exchange).unwrap())
         };
         let old_state = state();
         match self.random.gen_range(0..20) {
@@ -212,7 +212,7 @@ impl Run<'_> {
     pub(in crate::simulation) fn describe_rounds(&self, exchange: &ExchangeId) -> String {
         let describe = |member: usize| {
             let storage = &self.members[member].storage;
-            let promised = storage.signed(exchange, VotingRound::FIRST).unwrap().promised;
+            let promised = storage.prior_signatures(exchange, VotingRound::FIRST).unwrap().promised;
             let certified =
                 storage.received_bundle(exchange).unwrap().map(|certificate| certificate.leaf().round);
             let (voted, receipt) =

@@ -89,9 +89,9 @@ impl Cluster<'_> {
         let had_not_signed = storage.successor().unwrap().is_none();
         let is_vetoed = storage.disk(|disk| disk.epoch.is_cancelled && !disk.epoch.is_reinstated);
         if self.is_disabled(DisabledSafetyRule::StoredVotes) && had_not_signed && !is_vetoed && seat.0 == 0 {
-            let signed = SignedNextConfig { view: view.clone(), from };
+            let signed = SignedNextConfig { view: view.clone(), starts_at: from };
             storage.put_successor(&signed).unwrap();
-            storage.tenure().end_with(Some(&signed), None);
+            storage.tenure().set_end_from_next_view(Some(&signed), None);
         }
         let has_signed = self.sign_next_view(seat, from).is_some();
         assert!(!(had_not_signed && is_vetoed && has_signed), "a cancelled change is signed");
@@ -149,8 +149,13 @@ fn only_a_mail_dated_ahead_delays_changes() {
         run.force_vote([0, 1], &mail.id);
         run.members[0].storage.crash(lost_entries);
         let (files, rebuilder) = (&run.members[0].storage, &run.members[0].rebuilder);
-        let rules = NextViewRules { trust: &plan[0].trust, files, past: rebuilder, clock: &|| after(1) };
-        assert_eq!(rules.not_before().unwrap(), expected);
+        let rules = NextViewRules {
+            trust: &plan[0].trust,
+            store: files,
+            stored_state: rebuilder,
+            clock: &|| after(1),
+        };
+        assert_eq!(rules.blocking_future_date().unwrap(), expected);
         match rules.choose(&plan[1].proposals[0], after(41), Requester::Operator) {
             Err(Error::LaterMail(created)) => assert_eq!(Some(created), expected),
             other => assert!(other.is_ok() && expected.is_none()),
@@ -164,7 +169,12 @@ fn a_reinstated_change_does_not_expire() {
     let plan = fixture.plan(0);
     let run = Run::unforked(&plan[0].inputs, None);
     let (files, rebuilder) = (&run.members[0].storage, &run.members[0].rebuilder);
-    let rules = NextViewRules { trust: &plan[0].trust, files, past: rebuilder, clock: &|| after(200_000) };
+    let rules = NextViewRules {
+        trust: &plan[0].trust,
+        store: files,
+        stored_state: rebuilder,
+        clock: &|| after(200_000),
+    };
     let choose = || rules.choose(&plan[1].proposals[0], after(200_040), Requester::Operator);
     assert!(matches!(choose(), Err(Error::Change(_))));
     files.disk(|disk| disk.epoch.is_reinstated = true);

@@ -11,7 +11,7 @@ use rand::seq::SliceRandom as _;
 use super::events::Event;
 use super::fixture::{Mail, RETENTION};
 use super::{Cluster, HONEST, Seat};
-use crate::denial::Doubt;
+use crate::denial::DenialObstacle;
 use crate::signing::engine::Storage as _;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::{BYZANTINE, Run};
@@ -62,10 +62,12 @@ impl Cluster<'_> {
         let denies = |member: &usize| {
             let member = self.member((epoch, *member));
             let (storage, nro) = (&member.storage, &mail.commands[&Verdict::Expired].nro);
-            storage.tenure().votes_for(nro, |id, created| storage.ownership(id, created))
+            storage.tenure().votes_for(nro, |id, created| storage.inherited_status(id, created))
                 && storage.standing(&mail.id).unwrap().is_none()
-                && match member.rebuilder.doubt(&mail.id, member.engine.state(), None).unwrap() {
-                    Some(Doubt::Certified) => self.is_disabled(DisabledSafetyRule::CertifiedDenial),
+                && match member.rebuilder.denial_obstacle(&mail.id, member.engine.state(), None).unwrap() {
+                    Some(DenialObstacle::CertifiedWithoutToken) => {
+                        self.is_disabled(DisabledSafetyRule::CertifiedDenial)
+                    }
                     doubt => doubt.is_none(),
                 }
         };
@@ -151,7 +153,7 @@ impl Cluster<'_> {
             run.answer_rollback_check(member);
             // After a fork, entries that decide nothing make the log as long as any that the member has signed.
             let storage = &run.members[member].storage;
-            for _ in run.logs.size(storage.branch()).0..storage.last_chosen().unwrap() {
+            for _ in run.logs.size(storage.branch()).0..storage.last_voted_sequence().unwrap() {
                 run.logs.append(storage.branch(), run.time(), &[Command::Upgrade(vec![0])]);
             }
             run.apply_and_vote(member);

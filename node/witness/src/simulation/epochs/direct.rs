@@ -84,8 +84,8 @@ impl<'f> Cluster<'f> {
         for &member in members.iter().filter(|member| **member != BYZANTINE) {
             let has_revocation = run.send_revocation(member, revocation);
             let has_ended = run.members[member].storage.disk(|disk| disk.epoch.next.is_some());
-            is_acknowledged |=
-                RevocationConfirmations::counts(has_revocation, has_ended) && confirmations.add(member);
+            is_acknowledged |= RevocationConfirmations::is_confirmation(has_revocation, has_ended)
+                && confirmations.add(member);
         }
         if is_acknowledged {
             self.revocation_epochs.entry(certificate).or_insert(epoch);

@@ -65,9 +65,9 @@ impl Cluster<'_> {
             let mut from = start_after_loss(clock, trust.view().parameters().skew);
             self.lost_until = self.lost_until.max(from);
             if self.is_disabled(DisabledSafetyRule::StartAfterLoss) {
-                from = from.min(approved.from);
+                from = from.min(approved.starts_at);
             }
-            Rc::new(ClusterSignedConfig { from, ..approved.clone() })
+            Rc::new(ClusterSignedConfig { starts_at: from, ..approved.clone() })
         });
         // One member gets its share so late that a mail is created between the others' starts and its own.
         let (late_member, latest_creation) =
@@ -80,7 +80,7 @@ impl Cluster<'_> {
         let gap_mail = gap_mail.filter(|_| self.random.gen_bool(0.7));
         if let Some(mail) = gap_mail {
             self.lost_until = mail.created;
-            starts[late_member] = Rc::new(ClusterSignedConfig { from: mail.created, ..approved });
+            starts[late_member] = Rc::new(ClusterSignedConfig { starts_at: mail.created, ..approved });
         }
         // The operators repeat the revocations that their backups lack.
         let seats = (0..new).flat_map(|epoch| HONEST.map(|member| (epoch, member)));
@@ -93,7 +93,7 @@ impl Cluster<'_> {
             self.member((new, member)).storage.disk(|disk| {
                 disk.epoch.revocations = Some(revocations.clone());
                 disk.epoch.signed_config = Some(Rc::clone(&starts[member]));
-                disk.epoch.completion = Some(starts[member].from);
+                disk.epoch.completion = Some(starts[member].starts_at);
             });
             self.run(new).restart(member);
             self.apply_event(Event::Restore, (new, member), self.focus_mail);

@@ -277,7 +277,7 @@ impl Cluster<'_> {
         let (old, quorum) =
             (self.random.gen_range(self.oldest_epoch..new), [member, (member + 2) % BYZANTINE, BYZANTINE]);
         // If both epochs consider a mail their own, wait for its creation.
-        let (new_start, old_end) = (self.starts[new][0].from, self.starts[old + 1][0].from);
+        let (new_start, old_end) = (self.starts[new][0].starts_at, self.starts[old + 1][0].starts_at);
         let contested_mail =
             self.fixture.mails.iter().find(|it| new_start < it.created && it.created <= old_end);
         self.clock += contested_mail.map_or(0, |it| it.created.millis().saturating_sub(self.now().millis()));
@@ -363,9 +363,10 @@ impl Cluster<'_> {
             let member = &mut run.members[index];
             member.work(run.clock, usize::MAX, None, &mut run.network);
             let has_ended = member.storage.disk(|disk| disk.epoch.next.is_some());
-            is_acknowledged |=
-                RevocationConfirmations::counts(member.storage.sync_revocation(certificate), has_ended)
-                    && confirmations.add(index);
+            is_acknowledged |= RevocationConfirmations::is_confirmation(
+                member.storage.sync_revocation(certificate),
+                has_ended,
+            ) && confirmations.add(index);
         }
         if is_acknowledged {
             self.revocation_epochs.entry(certificate).or_insert(epoch);
@@ -402,10 +403,11 @@ impl Cluster<'_> {
         if let Some(bundle) = rebuilder.bundle_outside_ledger(&mail.id).unwrap() {
             return store_bundle(self, bundle);
         }
-        let Some(record) = rebuilder.facts.exchange(&mail.id).unwrap() else { return };
+        let Some(record) = rebuilder.storage.exchange(&mail.id).unwrap() else { return };
         let Some(certificate) = rebuilder.proving_certificate(&record).unwrap() else { return };
         self.certificates.entry(mail.id).or_default().push(certificate.clone());
-        let acknowledgements = rebuilder.facts.acknowledgements(&mail.id, certificate.leaf().round).unwrap();
+        let acknowledgements =
+            rebuilder.storage.acknowledgements(&mail.id, certificate.leaf().round).unwrap();
         let (view, nro) = (&rebuilder.member.view, record.nro);
         if let Ok(bundle) =
             QuorumCertificateBundle::new(view, certificate, nro, record.evidence, acknowledgements)

@@ -15,12 +15,12 @@ use rand::seq::SliceRandom as _;
 use super::fixture::{Mail, RETENTION};
 use super::{Cluster, HONEST, Seat};
 use crate::epoch::closing::Closing;
-use crate::epoch::import::{Answers, Finding, ImportRules};
+use crate::epoch::import::{CollectedClosings, ImportRules, ImportedMailState};
 use crate::epoch::next_view::{
     ClusterSignedConfig, NextViewRules, NextViewStore as _, Requester, next_start,
 };
-use crate::epoch::revocations::{Dates, Listing, RevocationList, RevocationReports, Source};
-use crate::quorums::{ImportedLists, Lister};
+use crate::epoch::revocations::{Listing, RevocationDates, RevocationList, RevocationReports, Source};
+use crate::quorums::{ImportedLists, ListSource};
 use crate::records::{evidence_rank, is_final};
 use crate::signing::engine::{SignedMessageRebuilder, Storage as _};
 use crate::signing::persistent_state::PreviousEpochMailState;
@@ -77,11 +77,11 @@ impl Cluster<'_> {
             Some(DisabledSafetyRule::Boundary) => (now, member.storage.without_boundary()),
             _ => (now, member.storage.clone()),
         };
-        let rebuilder = &SignedMessageRebuilder { facts, ..member.rebuilder.clone() };
+        let rebuilder = &SignedMessageRebuilder { storage: facts, ..member.rebuilder.clone() };
         let rules = NextViewRules {
             trust: &self.plan[seat.0].trust,
-            files: &member.storage,
-            past: rebuilder,
+            store: &member.storage,
+            stored_state: rebuilder,
             clock: &|| clock,
         };
         if self.rival_signers.contains(&seat) {
@@ -95,15 +95,18 @@ impl Cluster<'_> {
         let permit = rules.choose(&next.proposals[0], from, Requester::Operator).ok()?;
         let rival_permit = rules.choose(&next.proposals[1], from, Requester::Operator);
         for permit in member_permit.iter().chain(&rival_permit).chain([&permit]) {
-            let permit = member.engine.release_view(permit).unwrap();
+            let permit = member.engine.release_view_share(permit).unwrap();
             assert_eq!(*permit.subject(), next.trust.view().message(), "two next views");
         }
         if self.is_disabled(DisabledSafetyRule::Boundary) {
-            member.storage.tenure().end_with(member.storage.successor().unwrap().as_ref(), None);
+            member
+                .storage
+                .tenure()
+                .set_end_from_next_view(member.storage.successor().unwrap().as_ref(), None);
         }
         // Another member may have stopped voting already, and the next epoch waits for its start.
         let latest = now.max(boundary.unwrap_or(now)).plus(Span::from_seconds(70));
-        assert!(permit.subject().from <= latest, "new mails wait for a distant start");
+        assert!(permit.subject().starts_at <= latest, "new mails wait for a distant start");
         Some(member.rebuilder.member.identity.sign_permitted(permit.start()))
     }
 
@@ -152,8 +155,11 @@ impl Cluster<'_> {
         let next = self.announce_view(seat, next).expect("the next view is refused");
         let planned = self.plan[seat.0 + 1].trust.view();
         assert_eq!(next.trust.view().digest(), planned.digest(), "an abandoned view ends an epoch");
-        member.storage.tenure().end_with(member.storage.successor().unwrap().as_ref(), Some(&next));
-        let is_over = member.now(self.clock).clock > next.from;
+        member
+            .storage
+            .tenure()
+            .set_end_from_next_view(member.storage.successor().unwrap().as_ref(), Some(&next));
+        let is_over = member.now(self.clock).clock > next.starts_at;
         if is_over && member.engine.freeze() {
             if crashes {
                 // The next epoch may ask for a closing before the crash, while the freeze is unsynced.
@@ -162,7 +168,7 @@ impl Cluster<'_> {
                 return self.run(seat.0).restart(seat.1);
             }
             member.storage.disk(|disk| disk.epoch.is_frozen = true);
-            member.storage.tenure().freeze_synced();
+            member.storage.tenure().mark_freeze_synced();
         }
     }
 
@@ -204,7 +210,7 @@ impl Cluster<'_> {
                 };
                 let approved = list.iter().map(|(id, it)| (*id, it.approved.to_vec())).collect();
                 assert!(reports.accept(source, approved));
-                listing.dates = Arc::new(list.iter().map(|(id, it)| (*id, it.since)).collect());
+                listing.dates = Arc::new(list.iter().map(|(id, it)| (*id, it.revoked_at)).collect());
                 listing.is_complete = member.engine.has_all_revocations(is_relayed);
                 listing.has_ended = member.storage.disk(|disk| disk.epoch.next.is_some());
             } else if self.random.gen_bool(0.2) {
@@ -212,7 +218,7 @@ impl Cluster<'_> {
             }
             reports.put(source, listing);
         }
-        if let Some(list) = reports.conclude(&signed_config, storage.revocations(), None, self.now()) {
+        if let Some(list) = reports.inherited_list(&signed_config, storage.revocations(), None, self.now()) {
             assert!(
                 list.keys().all(|it| self.submitted_revocations.contains(it)),
                 "a revocation that no operator has approved"
@@ -223,7 +229,7 @@ impl Cluster<'_> {
     }
 
     /// The Byzantine member lists any certificate with any date, and approves it itself unless an operator has.
-    fn false_revocation(&mut self, reports: &RevocationReports, source: Source) -> Dates {
+    fn false_revocation(&mut self, reports: &RevocationReports, source: Source) -> RevocationDates {
         let (mail, world) = (self.any_mail(), &self.plan[source.epoch as usize].inputs.world);
         let mut revocation = mail.revocations[0].clone();
         let certificate = revocation.revocation().certificate;
@@ -247,16 +253,16 @@ impl Cluster<'_> {
         let imported_state = member
             .storage
             .imported_state(&mail.id)
-            .or((seat.0 == 0).then_some(PreviousEpochMailState::nothing(Timestamp::EPOCH)));
+            .or((seat.0 == 0).then_some(PreviousEpochMailState::blank(Timestamp::EPOCH)));
         if is_relayed {
             let record = record.filter(|it| (it.epoch as usize) < seat.0);
             let is_unreadable = record.is_none() && self.history(seat).has(&mail.id);
             return member.engine.imported_closing(&mail.id, record, imported_state, is_unreadable).unwrap();
         }
         let imported_state =
-            imported_state.or(self.unknown_past_until(seat).map(PreviousEpochMailState::nothing));
+            imported_state.or(self.unknown_past_until(seat).map(PreviousEpochMailState::blank));
         let closing = member.engine.closing(&mail.id, record, imported_state).unwrap()?;
-        let needs_evidence = member.storage.held(&mail.id).unwrap().is_some()
+        let needs_evidence = member.storage.certificate_location(&mail.id).unwrap().is_some()
             && self.now().plus(Span::from_seconds(10)) < mail.created.plus(RETENTION);
         let has_evidence = !closing.record.is_empty() || !closing.evidence.is_empty();
         assert!(has_evidence || !needs_evidence, "a closing has a certificate without evidence");
@@ -282,55 +288,56 @@ impl Cluster<'_> {
         {
             return true;
         }
-        let mut answers = Answers { are_relayed, ..Answers::default() };
+        let mut answers = CollectedClosings { are_relayed, ..CollectedClosings::default() };
         let previous_seat = self.seat_in(epoch - 1, seat);
         if let Some(previous_seat) = previous_seat.filter(|it| it.1 != BYZANTINE && it.0 >= self.oldest_epoch)
         {
             answers.own = self.closing(previous_seat, mail, false);
-            if answers.own.is_none() && self.member(previous_seat).engine.will_close() {
+            if answers.own.is_none() && self.member(previous_seat).engine.gives_closings() {
                 return false;
             }
         }
         for &other in queried_members.iter().filter(|other| !are_relayed || **other != member) {
             let closing = self.closing((epoch - usize::from(!are_relayed), other), mail, are_relayed);
-            answers.all.extend(closing.map(|closing| (other, closing)));
+            answers.by_member.extend(closing.map(|closing| (other, closing)));
         }
         if self.is_disabled(DisabledSafetyRule::InheritedCertificates) {
-            answers.all.values_mut().for_each(|closing| closing.certificate.clear());
+            answers.by_member.values_mut().for_each(|closing| closing.certificate.clear());
         }
         if (self.is_disabled(DisabledSafetyRule::Corroboration)
             || self.is_disabled(DisabledSafetyRule::LeafTime))
-            && answers.all.len() >= if are_relayed { 2 } else { 3 }
-            && let Some(certificate) = answers.all.get(&BYZANTINE).map(|closing| closing.certificate.clone())
+            && answers.by_member.len() >= if are_relayed { 2 } else { 3 }
+            && let Some(certificate) =
+                answers.by_member.get(&BYZANTINE).map(|closing| closing.certificate.clone())
         {
-            answers.all.insert(BYZANTINE + 1, Closing { certificate, ..Closing::default() });
+            answers.by_member.insert(BYZANTINE + 1, Closing { certificate, ..Closing::default() });
         }
         let rules = ImportRules {
             trust: &self.plan[epoch].trust,
-            before: self.plan[epoch - 1].trust.view(),
+            previous_view: self.plan[epoch - 1].trust.view(),
             was_member: previous_seat.is_some(),
             now: self.member(seat).now(self.clock).clock,
             tokens: &self.fixture.verifier,
         };
-        let Ok(finding) = rules.judge(mail.id, &answers) else { return false };
+        let Ok(finding) = rules.merge_closings(mail.id, &answers) else { return false };
         match (finding.is_blank(), finding) {
-            (_, Finding::Decided(record)) => self.history(seat).put(record),
-            (true, Finding::Undecided { inherited, .. }) => {
-                storage.state().blank.borrow_mut().insert(mail.id, inherited.since);
+            (_, ImportedMailState::Decided(record)) => self.history(seat).put(record),
+            (true, ImportedMailState::Undecided { inherited, .. }) => {
+                storage.state().blank.borrow_mut().insert(mail.id, inherited.unknown_until);
             }
-            (false, Finding::Undecided { inherited, evidence, receipt }) => storage.disk(|disk| {
+            (false, ImportedMailState::Undecided { inherited, evidence, receipt }) => storage.disk(|disk| {
                 self.pending_imports += 1;
                 disk.epoch.inherited.insert(mail.id, inherited);
                 disk.epoch.evidence.insert(mail.id, evidence);
-                let earlier_receipt =
-                    receipt.filter(|it| disk.receipts.get(&mail.id).is_none_or(|own| own.seen > it.seen));
+                let earlier_receipt = receipt
+                    .filter(|it| disk.receipts.get(&mail.id).is_none_or(|own| own.seen_at > it.seen_at));
                 disk.receipts.extend(earlier_receipt.map(|receipt| (mail.id, receipt)));
             }),
         }
         true
     }
 
-    /// The `since` that a member reports in place of an import that it can no longer make.
+    /// The `unknown_until` that a member reports in place of an import that it can no longer make.
     fn unknown_past_until(&self, seat: Seat) -> Option<Timestamp> {
         self.member(seat).storage.tenure().boundary().filter(|_| seat.0 == self.oldest_epoch)
     }
@@ -350,26 +357,26 @@ impl Cluster<'_> {
         let mut lists =
             ImportedLists::new(self.plan[seat.0 - 1].trust.view(), self.plan[seat.0].trust.view());
         if self.is_disabled(DisabledSafetyRule::ListQuorum) {
-            lists.add(Lister::Old(BYZANTINE + 1), Timestamp::EPOCH, Timestamp::EPOCH);
-            lists.add(Lister::Peer(BYZANTINE + 1), Timestamp::EPOCH, Timestamp::EPOCH);
+            lists.add(ListSource::OldMember(BYZANTINE + 1), Timestamp::EPOCH, Timestamp::EPOCH);
+            lists.add(ListSource::Peer(BYZANTINE + 1), Timestamp::EPOCH, Timestamp::EPOCH);
         }
         for &other in queried_members {
             while other == BYZANTINE && self.random.gen_bool(0.3) {
                 let listed_mail = self.fixture.mails.choose(&mut self.random).unwrap();
                 self.import(seat, listed_mail, queried_members, is_relayed);
             }
-            let since = match other {
+            let unknown_until = match other {
                 BYZANTINE if self.random.gen_bool(0.5) => Some(Timestamp::EPOCH),
                 BYZANTINE => Some(self.run(seat.0).any_time()),
                 _ => self.import_list(seat, other, queried_members, is_relayed),
             };
-            let lister = if is_relayed { Lister::Peer(other) } else { Lister::Old(other) };
+            let lister = if is_relayed { ListSource::Peer(other) } else { ListSource::OldMember(other) };
             let blank_since = self.member(seat).storage.state().blank.borrow().values().copied().max();
             let blank_since = blank_since.filter(|_| !self.is_disabled(DisabledSafetyRule::BlankSince));
-            if let Some(since) =
-                since.and_then(|since| lists.add(lister, since, blank_since.unwrap_or(Timestamp::EPOCH)))
-            {
-                return self.member(seat).storage.disk(|disk| disk.epoch.completion = Some(since));
+            if let Some(unknown_until) = unknown_until.and_then(|unknown_until| {
+                lists.add(lister, unknown_until, blank_since.unwrap_or(Timestamp::EPOCH))
+            }) {
+                return self.member(seat).storage.disk(|disk| disk.epoch.completion = Some(unknown_until));
             }
         }
     }
@@ -383,23 +390,24 @@ impl Cluster<'_> {
     ) -> Option<Timestamp> {
         let lister = (seat.0 - usize::from(!is_relayed), other);
         let storage = self.member(lister).storage.clone();
-        let since = self.completion(lister).or(self.unknown_past_until(lister).filter(|_| !is_relayed));
-        let since = since.filter(|_| is_relayed || storage.tenure().is_freeze_synced())?;
+        let unknown_until =
+            self.completion(lister).or(self.unknown_past_until(lister).filter(|_| !is_relayed));
+        let unknown_until = unknown_until.filter(|_| is_relayed || storage.tenure().is_freeze_synced())?;
         for mail in &self.fixture.mails {
-            let is_own = storage.held(&mail.id).unwrap().is_some()
+            let is_own = storage.certificate_location(&mail.id).unwrap().is_some()
                 || storage.voted_round(&mail.id).unwrap().is_some()
                 || !self.member(lister).evidence(&mail.id).is_empty();
             let is_own = is_own
                 && (!self.is_disabled(DisabledSafetyRule::DirectIndex)
                     || storage.standing(&mail.id).unwrap().is_some());
             let is_listed = self.history(lister).has(&mail.id)
-                || storage.inherited(&mail.id).unwrap().is_some()
+                || storage.inherited_state(&mail.id).unwrap().is_some()
                 || is_own && !is_relayed;
             if is_listed && !self.import(seat, mail, queried_members, is_relayed) {
                 return None;
             }
         }
-        Some(since)
+        Some(unknown_until)
     }
 
     /// Switches the oldest epoch off, if the next one has taken over.

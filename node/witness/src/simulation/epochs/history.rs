@@ -40,7 +40,7 @@ impl Cluster<'_> {
         let engines = seats.filter(|seat| seat.1 != BYZANTINE).map(|seat| self.member(seat));
         engines
             .filter(|it| it.storage.tenure().is_frozen() == is_frozen)
-            .fold(record, |record, it| it.rebuilder.improve(&mail.id, record).unwrap())
+            .fold(record, |record, it| it.rebuilder.best_record(&mail.id, record).unwrap())
     }
 
     /// The record with which the server answers a request for the proof, without forwarding it.
@@ -153,8 +153,8 @@ impl Cluster<'_> {
         let run = self.run(previous);
         Closing {
             certificate: certificate.map(|it| it.to_bytes()).unwrap_or_default(),
-            is_blocked: blocked,
-            since_millis: if since { run.any_time().millis() } else { 0 },
+            forbids_verdict: blocked,
+            unknown_until_millis: if since { run.any_time().millis() } else { 0 },
             voted_round: if round { run.any_round().get() } else { 0 },
             receipt_millis: receipt.then(|| run.any_time().millis()),
             ..closing

@@ -11,9 +11,9 @@ use rand_chacha::ChaCha8Rng;
 
 use super::fixture::Fixture;
 use crate::epoch::closing::Closing;
-use crate::epoch::import::{Answers, Finding, ImportRules};
+use crate::epoch::import::{CollectedClosings, ImportRules, ImportedMailState};
 use crate::epoch::next_view::{Error, NextViewRules, Requester};
-use crate::messages::EVIDENCE;
+use crate::messages::MAX_EVIDENCE_ITEMS;
 use crate::records::may_answer;
 use crate::signing::engine::Storage as _;
 use crate::signing::persistent_state::PreviousEpochMailState;
@@ -21,12 +21,15 @@ use crate::simulation::{BYZANTINE, Run};
 use crate::testing::{LIFETIME, after, signing_key};
 
 /// Imports the first mail into epoch 2 from these closings.
-fn import_first_mail(fixture: &Fixture, closings: [Closing; 3]) -> Finding {
+fn import_first_mail(fixture: &Fixture, closings: [Closing; 3]) -> ImportedMailState {
     let (plan, tokens) = (fixture.plan(0), &fixture.verifier);
     let (trust, before) = (&plan[2].trust, plan[1].trust.view());
-    let rules = ImportRules { trust, before, was_member: false, now: after(9), tokens };
-    let answers = Answers { all: closings.into_iter().enumerate().collect(), ..Answers::default() };
-    rules.judge(fixture.mails[0].id, &answers).unwrap()
+    let rules = ImportRules { trust, previous_view: before, was_member: false, now: after(9), tokens };
+    let answers = CollectedClosings {
+        by_member: closings.into_iter().enumerate().collect(),
+        ..CollectedClosings::default()
+    };
+    rules.merge_closings(fixture.mails[0].id, &answers).unwrap()
 }
 
 fn erased_record(fixture: &Fixture, epoch: u32) -> VerdictRecord {
@@ -41,7 +44,7 @@ fn a_misdated_token_stalls_no_hand_over() {
     let fixture = Fixture::new(0);
     let closing = Closing { record: erased_record(&fixture, 2).to_bytes(), ..Closing::default() };
     let finding = import_first_mail(&fixture, [closing, Closing::default(), Closing::default()]);
-    assert!(matches!(finding, Finding::Decided(_)));
+    assert!(matches!(finding, ImportedMailState::Decided(_)));
 }
 
 #[test]
@@ -49,7 +52,7 @@ fn other_evidence_crowds_out_no_certified_evidence() {
     let fixture = Fixture::new(0);
     let (mail, world) = (&fixture.mails[0], &fixture.plan(0)[1].inputs.world);
     let encode = |verdict| Command::Party(mail.commands[&verdict].clone()).to_bytes();
-    let mut evidence = vec![encode(Verdict::Released); EVIDENCE];
+    let mut evidence = vec![encode(Verdict::Released); MAX_EVIDENCE_ITEMS];
     evidence.push(encode(Verdict::Withdrawn));
     let certificate = world.certificate(mail.leaf(Verdict::Withdrawn, after(1)), &[0, 1, 2]).to_bytes();
     let closings = [
@@ -57,7 +60,7 @@ fn other_evidence_crowds_out_no_certified_evidence() {
         Closing { certificate, ..Closing::default() },
         Closing::default(),
     ];
-    let Finding::Undecided { evidence, .. } = import_first_mail(&fixture, closings) else {
+    let ImportedMailState::Undecided { evidence, .. } = import_first_mail(&fixture, closings) else {
         panic!("nobody has a token")
     };
     assert_eq!(evidence, [mail.commands[&Verdict::Withdrawn].clone()]);
@@ -97,7 +100,7 @@ fn no_member_votes_for_an_unprovable_leaf() {
         let mut run = Run::unforked(&plan[2].inputs, None);
         let certificate = Some(plan[0].inputs.world.certificate(mail.leaf(verdict, after(time)), &[0, 1, 2]));
         let inherited =
-            PreviousEpochMailState { certificate, ..PreviousEpochMailState::nothing(Timestamp::EPOCH) };
+            PreviousEpochMailState { certificate, ..PreviousEpochMailState::blank(Timestamp::EPOCH) };
         run.append(None, &[mail.commands[&Verdict::Released].clone().into()]);
         for member in &mut run.members[..BYZANTINE] {
             member.storage.disk(|disk| disk.epoch.inherited.insert(mail.id, inherited.clone()));
@@ -121,7 +124,8 @@ fn no_view_makes_a_certified_expiry_unprovable() {
     let choose = |seconds| {
         let rules = Parameters { grace: Span::from_seconds(seconds), ..*epoch.trust.view().parameters() };
         let next = fixture.successor(epoch, rules, signing_key(30), &mut ChaCha8Rng::seed_from_u64(1));
-        let rules = NextViewRules { trust: &epoch.trust, files, past: rebuilder, clock: &|| after(0) };
+        let rules =
+            NextViewRules { trust: &epoch.trust, store: files, stored_state: rebuilder, clock: &|| after(0) };
         rules.choose(&next.proposals[0], after(40), Requester::Operator)
     };
     assert!(matches!(choose(31), Err(Error::LongerGrace)));

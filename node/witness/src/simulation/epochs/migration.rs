@@ -25,7 +25,7 @@ impl Cluster<'_> {
         self.play_phase(60);
         let fork = self.random.gen_bool(0.4);
         self.reconfigure(fork, 0);
-        let latest_start = self.starts[1].iter().map(|start| start.from).max().unwrap();
+        let latest_start = self.starts[1].iter().map(|start| start.starts_at).max().unwrap();
         self.clock = self.clock.max(latest_start.millis() - after(0).millis()) + 5_000;
         let claims = HONEST.map(|member| self.write_claims(member));
         for member in HONEST {
@@ -41,7 +41,7 @@ impl Cluster<'_> {
             self.member((0, member)).storage.disk(|disk| disk.epoch.is_frozen = freezes);
             if !is_finished[member] {
                 self.member((1, member)).storage.disk(|disk| {
-                    disk.epoch.inherited.retain(|_, state| !state.is_blocked);
+                    disk.epoch.inherited.retain(|_, state| !state.forbids_verdict);
                     disk.epoch.completion = None;
                 });
             }
@@ -80,9 +80,10 @@ impl Cluster<'_> {
         let mut fetched = Vec::new();
         for other in self.random_members(0.85) {
             if other == BYZANTINE {
-                let since = if self.random.gen_bool(0.8) { Timestamp::EPOCH } else { self.run(0).any_time() };
+                let unknown_until =
+                    if self.random.gen_bool(0.8) { Timestamp::EPOCH } else { self.run(0).any_time() };
                 let ids = self.fixture.mails.iter().map(|mail| mail.id);
-                fetched.push((since, ids.filter(|_| self.random.gen_bool(0.1)).collect()));
+                fetched.push((unknown_until, ids.filter(|_| self.random.gen_bool(0.1)).collect()));
             } else {
                 fetched.extend(honest_claims[other].clone().map(|claims| (Timestamp::EPOCH, claims)));
             }
@@ -90,15 +91,19 @@ impl Cluster<'_> {
         let missing = usize::from(self.is_disabled(DisabledSafetyRule::ClaimQuorum));
         let quorum = self.plan[0].trust.view().quorum().q() - missing;
         let storage = &self.member((1, member)).storage;
-        let Some(kept) = KeptMails::by(fetched, quorum, storage.tenure().boundary().unwrap()) else { return };
+        let Some(kept) = KeptMails::from_claims(fetched, quorum, storage.tenure().boundary().unwrap()) else {
+            return;
+        };
         let is_kept =
             |id: &ExchangeId| kept.claims.iter().filter(|it| it.contains(id)).count() >= kept.min_claimants;
-        let blocked =
-            PreviousEpochMailState { is_blocked: true, ..PreviousEpochMailState::nothing(kept.since) };
+        let blocked = PreviousEpochMailState {
+            forbids_verdict: true,
+            ..PreviousEpochMailState::blank(kept.unknown_until)
+        };
         let kept_ids = self.fixture.mails.iter().map(|mail| mail.id).filter(is_kept);
         storage.disk(|disk| {
             disk.epoch.inherited.extend(kept_ids.map(|id| (id, blocked.clone())));
-            disk.epoch.completion = Some(kept.since);
+            disk.epoch.completion = Some(kept.unknown_until);
         });
     }
 
@@ -127,7 +132,7 @@ fn withdraw_after_giving_up(cluster: &mut Cluster<'_>) {
         cluster.oldest_epoch = 1;
     }
     let blocked =
-        PreviousEpochMailState { is_blocked: true, ..PreviousEpochMailState::nothing(Timestamp::EPOCH) };
+        PreviousEpochMailState { forbids_verdict: true, ..PreviousEpochMailState::blank(Timestamp::EPOCH) };
     cluster.member((1, 0)).storage.disk(|disk| {
         disk.epoch.inherited.insert(mail.id, blocked);
         disk.epoch.completion = Some(Timestamp::EPOCH);

@@ -155,7 +155,7 @@ impl<'f> Cluster<'f> {
                 if changes_overlap && is_first {
                     continue;
                 }
-                let from = self.starts[self.newest()][0].from;
+                let from = self.starts[self.newest()][0].starts_at;
                 self.clock = self.clock.max((from.millis() - after(0).millis()).saturating_sub(2_000));
                 if let Some(mail) = mail_with_stolen_key {
                     self.withdraw_at_start(mail);

@@ -49,13 +49,13 @@ pub(crate) struct EpochState {
 impl EpochState {
     pub(in crate::simulation) fn load(files: &EpochFiles, disabled_rule: Option<DisabledSafetyRule>) -> Self {
         let state = Self::default();
-        state.tenure.end_with(files.successor.as_ref(), files.next.as_deref());
+        state.tenure.set_end_from_next_view(files.successor.as_ref(), files.next.as_deref());
         if files.is_frozen && disabled_rule != Some(DisabledSafetyRule::Freeze) {
-            state.tenure.reach(HandoverStage::Frozen);
-            state.tenure.freeze_synced();
+            state.tenure.advance_to(HandoverStage::Frozen);
+            state.tenure.mark_freeze_synced();
         }
         if let Some(signed_config) = &files.signed_config {
-            state.tenure.begin(signed_config.from);
+            state.tenure.set_boundary(signed_config.starts_at);
             if signed_config.has_closings() {
                 state.tenure.expect_closings();
             }

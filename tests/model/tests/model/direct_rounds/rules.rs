@@ -118,15 +118,17 @@ impl Rules {
             may_share(&prior, (leaf.exchange, leaf.round), Some(&leaf), count).is_ok()
         });
         let state = Table::new([count + 1, count + 1, count], |[promised, highest_certified, round]| {
-            let outlook = ReasonsToRetryVoting { answered: true, ..ReasonsToRetryVoting::default() };
+            let retry_reasons =
+                ReasonsToRetryVoting { has_withdrawal_or_refusal: true, ..ReasonsToRetryVoting::default() };
             if is_direct(round) {
                 let prior = signatures(if is(Mutant::FallingPromise) { 0 } else { promised }, round, 0);
                 let certified_round = optional_number(highest_certified);
-                return direct::may_state(&prior, certified_round, outlook, number(round)).is_ok();
+                return direct::may_state(&prior, certified_round, retry_reasons, number(round)).is_ok();
             }
             // The leader can give any member a log that ends with the previous round.
             let last = VotingRound::new(rounds[round] - 1);
-            let status = VotingRoundStatus { last, waited: timeout, token: false, outlook };
+            let status =
+                VotingRoundStatus { last_round: last, round_age: timeout, has_token: false, retry_reasons };
             may_state(&signatures(promised, round, 0), &status, number(round), timeout).is_ok()
         });
         let proposable = Table::new([1 + count * VERDICTS.len(); 3], |statements| {

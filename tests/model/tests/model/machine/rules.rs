@@ -216,9 +216,17 @@ impl Rules {
                     }
                 }
                 for token in [false, true] {
-                    let outlook = ReasonsToRetryVoting { answered: true, ..ReasonsToRetryVoting::default() };
+                    let retry_reasons = ReasonsToRetryVoting {
+                        has_withdrawal_or_refusal: true,
+                        ..ReasonsToRetryVoting::default()
+                    };
                     let last = round_number(round - 1);
-                    let status = VotingRoundStatus { last, waited: timeout, token, outlook };
+                    let status = VotingRoundStatus {
+                        last_round: last,
+                        round_age: timeout,
+                        has_token: token,
+                        retry_reasons,
+                    };
                     let allows_late_statements = changes.contains(&Change::LateStatements);
                     let signed = PriorSignatures {
                         promised: round_number(promised).filter(|_| !allows_late_statements),

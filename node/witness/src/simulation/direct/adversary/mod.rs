@@ -241,7 +241,7 @@ impl Run<'_> {
     }
 
     fn promised_round(&self, member: usize, exchange: &ExchangeId) -> Option<VotingRound> {
-        self.members[member].storage.signed(exchange, VotingRound::FIRST).unwrap().promised
+        self.members[member].storage.prior_signatures(exchange, VotingRound::FIRST).unwrap().promised
     }
 
     /// Starts the victims' timers, and collects their statements. Returns the milliseconds until the last timer ends.
@@ -390,7 +390,8 @@ impl Run<'_> {
                 ClientCommand { verdict: Verdict::Expired, nro: opening.nro.clone(), evidence: None };
             let mut request = request(exchange, vec![expiry]);
             (request.progress.opening, request.progress.votes) = (Some(opening), self.votes_for(&leaf));
-            let vote_of = |run: &Self| run.members[victim].storage.signed(&exchange, round).unwrap().voted;
+            let vote_of =
+                |run: &Self| run.members[victim].storage.prior_signatures(&exchange, round).unwrap().voted;
             let had_not_voted = vote_of(self).is_none();
             let is_answered = self.byzantine_call(victim, &request).is_some();
             let has_voted = had_not_voted && vote_of(self).is_some();
