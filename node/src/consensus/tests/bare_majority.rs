@@ -43,7 +43,7 @@ impl StalledCluster {
     /// Appends an entry to the leader's log.
     async fn append(&self, entry_millis: u64) {
         let handle = self.cluster.handle(self.leader);
-        let previous = handle.last_log_id();
+        let previous = handle.log().last().unwrap();
         let log_id = LogId::new(CommittedLeaderId::new(self.term, self.leader), 0);
         let EntryPayload::Normal(entry) = stamped(log_id, entry_millis).payload else {
             panic!("no proposal")
@@ -161,7 +161,7 @@ async fn a_lagging_candidate_gets_no_vote_on_its_own() {
             let response: ElectionResponse = message::decode(MessageHeader::split(response)?.1)?;
             Ok::<_, PeerMessageError>(response.vote_granted)
         };
-        let committed = stalled.cluster.handle(candidate).last_log_id();
+        let committed = stalled.cluster.handle(candidate).log().last().unwrap();
         let shorter_log = committed.map(|id| LogId { index: id.index - 1, ..id });
         let all_grants = || granted(stalled.followers.iter().copied(), candidate, term);
         assert_eq!(request_vote(shorter_log, all_grants()).await, Ok(false), "it lacks a committed entry");

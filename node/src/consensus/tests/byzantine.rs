@@ -126,7 +126,8 @@ async fn a_leader_that_does_nothing_is_replaced() {
     }
     // The deposed leader follows the new one too.
     wait_for_new_leader(&cluster, &[idle_leader], idle_leader).await;
-    assert!(cluster.handle(idle_leader).cannot_lead_reason().is_none());
+    until("the deposed leader's eligibility", || cluster.handle(idle_leader).cannot_lead_reason().is_none())
+        .await;
     cluster.stop().await;
 }
 

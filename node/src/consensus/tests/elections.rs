@@ -9,7 +9,7 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use tokio::time::timeout;
 
 use super::cluster::Cluster;
-use super::mocks::{Hub, Server, WAIT, fixed_clock, is_running, members};
+use super::mocks::{Hub, Server, WAIT, current_term, fixed_clock, is_running, members};
 use crate::consensus::log_store::Clock;
 use crate::consensus::message_filter::tests::stamped;
 use crate::consensus::types::LogId;
@@ -32,14 +32,14 @@ async fn start_with_early_candidate() -> Cluster {
 async fn one_member_that_hears_no_leader_causes_no_election() {
     let cluster = start_with_early_candidate().await;
     let leader = cluster.leader(4, None).await.id;
-    let term = cluster.handle(leader).term();
+    let term = current_term(cluster.handle(leader)).await;
     cluster.hub.faults.lock().blocked_links.insert((leader, 4));
     wait_for_pre_votes(&cluster.hub, 4, 12).await;
     cluster.propose("during the pre-votes").await;
     for server in cluster.servers.values() {
-        assert_eq!(server.handle.term(), term);
+        assert_eq!(current_term(&server.handle).await, term);
     }
-    assert!(cluster.handle(leader).is_leader());
+    until("the leader's report that it leads", || cluster.handle(leader).is_leader()).await;
     // Node 4 reports no leader until it hears from the leader again.
     let mut leader_watch = cluster.handle(4).watch_leader();
     timeout(WAIT, leader_watch.wait_for(Option::is_none)).await.expect("node 4 reports no leader").unwrap();
@@ -50,7 +50,7 @@ async fn one_member_that_hears_no_leader_causes_no_election() {
         .expect("node 4 reports the leader again")
         .unwrap();
     cluster.wait_for_agreement("during the pre-votes").await;
-    assert_eq!(cluster.handle(4).term(), term);
+    assert_eq!(current_term(cluster.handle(4)).await, term);
     cluster.stop().await;
 }
 
@@ -92,7 +92,7 @@ async fn a_member_whose_clock_is_behind_reports_its_own_clock() {
     let leader =
         timeout(WAIT, election).await.expect("node 4 learns of a leader").unwrap().as_ref().unwrap().id;
     assert_ne!(leader, 4, "nobody votes for a node whose clock is wrong");
-    let term = servers[&leader].handle.term();
+    let term = current_term(&servers[&leader].handle).await;
 
     // First with heartbeats only, then with an entry whose time node 4 rejects.
     let blames_own_clock = || {
@@ -108,7 +108,7 @@ async fn a_member_whose_clock_is_behind_reports_its_own_clock() {
     until("node 4's report that its clock is still wrong", blames_own_clock).await;
     assert!(!servers[&4].machine.proposals().contains(&entry.0));
     for server in servers.values() {
-        assert_eq!(server.handle.term(), term);
+        assert_eq!(current_term(&server.handle).await, term);
         assert!(is_running(&server.handle).await);
         assert!(server.handle.id() == 4 || server.handle.clock_problem().is_none());
     }
@@ -116,7 +116,7 @@ async fn a_member_whose_clock_is_behind_reports_its_own_clock() {
     slow_time.store(NOW, Ordering::SeqCst);
     servers[&4].machine.wait_for(&entry.0).await;
     assert_eq!(servers[&4].handle.clock_problem(), None);
-    assert_eq!(servers[&leader].handle.term(), term);
+    assert_eq!(current_term(&servers[&leader].handle).await, term);
     for server in servers.into_values() {
         server.stop(&hub).await;
     }

@@ -15,7 +15,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 
 use super::mocks::{
     Disk, Hub, HubTransport, RecordingStateMachine, Server, WAIT, allow_elections, fixed_clock, is_running,
-    log, member, members, open, open_machine, options, with_attachment, with_header,
+    log, member, members, open, open_machine, options, wait_for_published_vote, with_attachment, with_header,
 };
 use crate::consensus::apply_backlog::MAX_UNAPPLIED_BYTES;
 use crate::consensus::log_store::LogStore;
@@ -186,6 +186,9 @@ async fn filtered_messages_do_not_reach_raft() {
 
     // No filtered message has changed the node's state.
     append(9, Some(first), Vec::new(), Some(first)).await.unwrap();
+    let wait = handle.raft().wait(Some(WAIT));
+    wait.metrics(|now| now.last_log_index.is_some(), "the first entry").await.unwrap();
+    wait_for_published_vote(handle).await;
     let status = handle.status();
     assert_eq!((status.term, status.leader, status.last_log_index), (9, Some(2), 0));
     assert!(is_running(handle).await);

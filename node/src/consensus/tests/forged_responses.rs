@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::mocks::{
-    WAIT, fixed_clock, is_running, log, members, open_machine, options, peer_state, with_attachment,
+    WAIT, fixed_clock, is_running, log, members, open_machine, options, peer_state, wait_for_published_vote,
+    with_attachment,
 };
 use crate::consensus::message::{
     self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallResponse, MessageHeader,
@@ -113,6 +114,7 @@ async fn run_against(lie: Lie, times: usize) -> (Option<u64>, u64) {
         .expect("the node keeps sending requests to the liar")
         .unwrap();
     assert!(is_running(&handle).await);
+    wait_for_published_vote(&handle).await;
     let status = handle.status();
     handle.shutdown().await;
     (status.leader, status.term)

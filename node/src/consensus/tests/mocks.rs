@@ -543,7 +543,13 @@ pub(in crate::consensus) async fn pin_leader(nodes: &[&RaftHandle]) -> (u64, u64
             votes.push(node.vote_and_committed().await.unwrap().0);
         }
         let is_unanimous = votes.iter().all(|vote| vote.committed && *vote == votes[0]);
-        is_unanimous.then_some((votes[0].leader_id.node_id, votes[0].leader_id.term))
+        let (leader, term) = (votes[0].leader_id.node_id, votes[0].leader_id.term);
+        // Raft's metrics and the watch of the leader follow with a delay.
+        let is_published = nodes.iter().all(|node| {
+            let published_vote = node.raft().metrics().borrow().vote;
+            published_vote == votes[0] && (node.id() != leader || node.is_leader())
+        });
+        (is_unanimous && is_published).then_some((leader, term))
     };
     let pinning = async {
         loop {
@@ -559,6 +565,17 @@ pub(in crate::consensus) async fn pin_leader(nodes: &[&RaftHandle]) -> (u64, u64
         }
     };
     tokio::time::timeout(WAIT, pinning).await.expect("all nodes follow one leader")
+}
+
+/// Waits until the node's metrics, which Raft publishes with a delay, show its current vote or a later one.
+pub(in crate::consensus) async fn wait_for_published_vote(node: &RaftHandle) {
+    let (vote, _) = node.vote_and_committed().await.unwrap();
+    node.raft().wait(Some(WAIT)).metrics(|now| now.vote >= vote, "the current vote").await.unwrap();
+}
+
+pub(in crate::consensus) async fn current_term(node: &RaftHandle) -> u64 {
+    wait_for_published_vote(node).await;
+    node.term()
 }
 
 /// Returns whether Raft is running on `node`. It retries, because a health check that times out may only mean a slow

@@ -139,9 +139,8 @@ async fn a_node_that_lost_its_ledger_behind_the_log_takes_no_part_until_it_is_ba
     }
     for server in &servers {
         server.machine.wait_for(b"three").await;
-        let last = server.handle.status().applied_index;
         let _compaction = start_compaction(&server.handle, &FirstNeededIndex::new(FirstNeededIndex::NONE));
-        wait_for_purge(&server.handle, last.min(3)).await;
+        wait_for_purge(&server.handle, 3).await;
     }
 
     // The worst case is the leader's ledger: openraft would resume leading at once, with an empty log.
@@ -235,7 +234,7 @@ async fn entries_after_a_snapshot_are_retained_for_its_receiver() {
     fill(200).await;
     tokio::time::sleep(options(3).election_max * 2).await;
     drop(open_gate);
-    let end = both.iter().filter_map(|server| server.handle.raft().metrics().borrow().last_log_index).max();
+    let end = both.iter().filter_map(|server| Some(server.handle.log().last().unwrap()?.index)).max();
     let wait = third.handle.raft().wait(Some(WAIT));
     let first_snapshot = wait.metrics(|now| now.snapshot.is_some(), "a snapshot").await.unwrap().snapshot;
     let caught_up = wait

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use openraft::CommittedLeaderId;
 
 use super::cluster::Cluster;
-use super::mocks::{Hub, with_attachment};
+use super::mocks::{Hub, current_term, with_attachment};
 use crate::consensus::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use crate::consensus::signed_election_votes::{self, ElectionVoteTracker};
 use crate::consensus::types::{LogId, Vote};
@@ -20,7 +20,8 @@ async fn start_with_leader(size: u64) -> (Cluster, u64, u64) {
     let cluster = Cluster::start_on_hub(Hub::with_long_timeouts(size), 1..=size).await;
     cluster.replicate("before").await;
     let leader = cluster.leader(1, None).await.id;
-    let term = cluster.servers[&leader].handle.term();
+    until("the leader's report that it leads", || cluster.handle(leader).is_leader()).await;
+    let term = current_term(cluster.handle(leader)).await;
     (cluster, leader, term)
 }
 
@@ -35,7 +36,8 @@ async fn leadership_goes_to_the_named_successor() {
         let to = if to == leader { leader % 4 + 1 } else { to };
         assert_eq!(cluster.handle(leader).step_down(DECLINE_PERIOD, Some(to)).await, Ok(Some(to)));
         // The successor wins its first election.
-        assert_eq!(cluster.handle(to).term(), term + 1);
+        assert_eq!(current_term(cluster.handle(to)).await, term + 1);
+        until("the successor's report that it leads", || cluster.handle(to).is_leader()).await;
         cluster.replicate(&format!("under {to}")).await;
         cluster.handle(leader).allow_leadership();
         (leader, term) = (to, term + 1);
@@ -49,7 +51,7 @@ async fn a_leader_that_declines_leadership_transfers_it() {
     cluster.handle(leader).decline_leadership(None);
     assert_eq!(cluster.handle(leader).clock_problem(), None, "giving way is no fault of the clock");
     let next = cluster.leader(leader, Some(leader)).await.id;
-    assert_eq!(cluster.handle(next).term(), term + 1);
+    assert_eq!(current_term(cluster.handle(next)).await, term + 1);
     // A leader that shuts down transfers leadership too, and waits for the transfer.
     cluster.handle(next).retire().await;
     assert!(!cluster.handle(next).is_leader());
@@ -73,7 +75,7 @@ async fn an_unfit_successor_changes_no_leader() {
     );
     cluster.propose("still").await;
     assert!(cluster.handle(leader).is_leader() && cluster.handle(leader).cannot_lead_reason().is_none());
-    assert_eq!(cluster.handle(leader).term(), term);
+    assert_eq!(current_term(cluster.handle(leader)).await, term);
     // Without a named successor, the leader finds the only eligible one.
     assert_eq!(cluster.handle(leader).step_down(DECLINE_PERIOD, None).await, Ok(Some(others[2])));
     cluster.stop().await;
@@ -110,7 +112,7 @@ async fn a_transfer_names_one_successor_and_term() {
         !grants_vote(cluster.handle(named), other, term + 1, &transfer).await,
         "the transfer names another successor"
     );
-    assert_eq!(follower.term(), term);
+    assert_eq!(current_term(follower).await, term);
     assert!(grants_vote(follower, named, term + 1, &transfer).await);
 
     // The transfer expires once there is a new leader.
@@ -118,7 +120,7 @@ async fn a_transfer_names_one_successor_and_term() {
         follower.is_leader() || follower.followed_leader().is_some_and(|(_, leader_term)| leader_term > term)
     };
     until("another leader", has_new_leader).await;
-    let new_term = follower.term();
+    let new_term = current_term(follower).await;
     assert!(!grants_vote(follower, named, new_term + 1, &transfer).await);
     cluster.stop().await;
 }
