@@ -243,8 +243,8 @@ impl ReconfigurationDriver {
         end_epoch(self.ending.ledger.tenure(), locally_signed_view.as_ref(), Some(signed_config));
         self.newest.send_replace(Arc::new(signed_config.trust.clone()));
         self.successor.succession.changed.notify_one();
-        info!(epoch = next_view.epoch(), from = %signed_config.starts_at, "the new cluster configuration is signed: its \
-            members handle the mails created after it takes effect");
+        info!(epoch = next_view.epoch(), from = %signed_config.starts_at, "the new cluster configuration is signed: \
+            its members handle the mails created after it takes effect");
         Ok(true)
     }
 

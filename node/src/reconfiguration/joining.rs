@@ -562,8 +562,8 @@ impl JoiningServer {
             .map_err(|source| Error::Io { path: config.trust.clone(), source })?;
         key_resharing_state_files::erase(&config.data)?;
         *secrets = None;
-        info!(epoch = view.epoch(), from = %signed_config.starts_at, "reconfiguration complete: starting this server with \
-            the new cluster configuration");
+        info!(epoch = view.epoch(), from = %signed_config.starts_at, "reconfiguration complete: starting this \
+            server with the new cluster configuration");
         Ok(())
     }
 }

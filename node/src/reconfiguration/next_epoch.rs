@@ -13,7 +13,7 @@
 //!
 //! - Nothing is created for a change that the operators have not approved, or that lacks this card (test
 //!   `an_approved_change_creates_the_next_directory`).
-//! - Once the next epoch has begun, its directory is never replaced ([`Error::AlreadyStarted`]).
+//! - Once the next epoch has begun, its directory is never replaced ([`Error::Begun`]).
 
 mod rejoin;
 

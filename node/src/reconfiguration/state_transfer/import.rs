@@ -153,7 +153,8 @@ impl StateImporter {
             return Ok(());
         }
         let verdict = certificate.as_ref().map(|certificate| certificate.leaf().verdict);
-        info!(%exchange, ?verdict, is_blocked = forbids_verdict, "importing a pending mail from the previous cluster configuration");
+        info!(%exchange, ?verdict, is_blocked = forbids_verdict, "importing a pending mail from the previous \
+                cluster configuration");
         Ok(self.store.inherit(&exchange, &state, &evidence, receipt).await?)
     }
 

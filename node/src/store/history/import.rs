@@ -22,7 +22,7 @@ const TRUNCATE_BATCH_SIZE: u64 = 64;
 pub enum AppendPolicy<'a> {
     /// The log comes from the ledger of this member of the epoch.
     ExtendFrom(&'a str),
-    /// Anybody can forge any number of entries, but no tokens.
+    /// For a log of unknown origin: anybody can forge any number of entries, but no tokens.
     KeepVerdictsOnly,
 }
 

@@ -418,7 +418,12 @@ mod tests {
                         ReasonsToRetryVoting::of(&world.view, expires, &commands, (false, receipt), now);
                     let second = Span::from_seconds(1);
                     let contested =
-                        VotingRoundStatus { last_round: Some(VotingRound::FIRST), round_age: second, has_token: false, retry_reasons };
+                        VotingRoundStatus {
+                            last_round: Some(VotingRound::FIRST),
+                            round_age: second,
+                            has_token: false,
+                            retry_reasons,
+                        };
                     may_state(&PriorSignatures::default(), &contested, VotingRound::new(2).unwrap(), second).is_ok()
                 };
                 let clock = if may_state_at(clock) { clock } else { clock.max(DUE) };

@@ -37,8 +37,8 @@ pub enum RefusalToSign {
     )]
     ReceiptSeen { seen_at: Timestamp },
     #[error(
-        "refusing to sign the evidence log at size {requested} with root {requested_root}: it could contradict this server's \
-         earlier signature, at size {previous} with root {previous_root}"
+        "refusing to sign the evidence log at size {requested} with root {requested_root}: it could contradict this \
+         server's earlier signature, at size {previous} with root {previous_root}"
     )]
     LogNotLonger { previous: u64, previous_root: Digest, requested: u64, requested_root: Digest },
     #[error("this server has no quorum certificate (a quorum's signed votes) for this mail")]
@@ -57,8 +57,8 @@ pub enum RefusalToSign {
     )]
     FirstRound { requested: VotingRound },
     #[error(
-        "refusing to move the vote on a mail's outcome to round {requested}: rounds must be consecutive, and the last one \
-         in this server's log is round {last}"
+        "refusing to move the vote on a mail's outcome to round {requested}: rounds must be consecutive, and the \
+         last one in this server's log is round {last}"
     )]
     NotNextRound {
         /// The exchange's last round in the applied log; none if it has none.
@@ -740,7 +740,8 @@ mod tests {
                     2 if share(&signed, &leaf, NO_ACKS).is_ok() => signatures.push(Signature::Shared(number)),
                     3 => {
                         let last = VotingRound::new(number);
-                        if may_state_for(&signed, &VotingRoundStatus { last_round: last, ..CONTESTED }, number + 1).is_ok() {
+                        let status = VotingRoundStatus { last_round: last, ..CONTESTED };
+                        if may_state_for(&signed, &status, number + 1).is_ok() {
                             promised = VotingRound::new(number + 1);
                             signatures.push(Signature::Stated(number + 1));
                         }

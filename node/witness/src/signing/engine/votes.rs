@@ -108,8 +108,8 @@ impl<F: Storage> SigningEngine<F> {
         for sequence in next_sequence..=end {
             // A block is written atomically with the ledger's state, so there is no point in waiting for a missing one.
             let Some(block) = self.stored_state.storage().block(sequence)? else { continue };
-            // Skip a sequence at which this member has voted for any leaf, even if a fork has replaced the
-            // entry, and a block that already has its ballot.
+            // Skip a sequence at which this member has voted for any leaf, even if a fork has replaced the entry, and a
+            // block that already has its ballot.
             let storage = self.stored_state.storage();
             let has_voted = sequence <= self.last_voted_at_start
                 && (storage.has_nonempty_ballot(sequence)? == Some(true)
