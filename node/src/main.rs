@@ -95,25 +95,23 @@ fn run(config: PathBuf, log_filter: &str, format: LogFormat) -> anyhow::Result<(
         LogFormat::Json => log_output::OutputFormat::Json,
     };
     let log_layer = log_output::to_stderr(log_filter, output_format)?;
-    let systemd = SystemdNotifier::from_environment();
-    let error = match run_server(config, log_layer, &systemd) {
-        Ok(server::StopReason::Asked) => return Ok(()),
-        Ok(server::StopReason::TruncateFork) => {
-            systemd.status("restarting to truncate a forked log");
-            reexec().into()
-        }
-        Ok(server::StopReason::DiskWasFull) => {
-            systemd.status("restarting after the disk was full");
-            reexec().into()
-        }
-        Ok(server::StopReason::ReplaceDatabase) => {
-            systemd.status("restarting to replace a database");
-            reexec().into()
-        }
-        Err(error) => error,
+    let systemd = SystemdNotifier::from_environment()?;
+    let restart = |reason: &str| {
+        systemd.status(reason);
+        systemd.flush();
+        Err(anyhow::Error::from(reexec()))
     };
-    systemd.failed(&error.to_string());
-    Err(error)
+    let result = run_server(config, log_layer, &systemd).and_then(|stop_reason| match stop_reason {
+        server::StopReason::Asked => Ok(()),
+        server::StopReason::TruncateFork => restart("restarting to truncate a forked log"),
+        server::StopReason::DiskWasFull => restart("restarting after the disk was full"),
+        server::StopReason::ReplaceDatabase => restart("restarting to replace a database"),
+    });
+    if let Err(error) = &result {
+        systemd.failed(&error.to_string());
+    }
+    systemd.flush();
+    result
 }
 
 /// Restarts the program with one malloc arena of glibc for each core, unless the operator has set a limit.

@@ -25,13 +25,14 @@ impl FakeSystemd {
         let directory = tempfile::tempdir().unwrap();
         let socket = UnixDatagram::bind(directory.path().join("notify")).unwrap();
         let (sender, messages) = mpsc::channel();
-        // Read continuously: the socket holds ten messages, which the watchdog sends in a second. Any more would be
-        // lost.
+        // Read continuously: the socket holds ten messages, which the watchdog sends in a second. Any more would
+        // have to wait.
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok(length) = socket.recv(&mut buffer)
-                && sender.send(String::from_utf8_lossy(&buffer[..length]).into_owned()).is_ok()
-            {}
+                && sender.send(String::from_utf8_lossy(&buffer[..length]).trim_end().to_owned()).is_ok()
+            {
+            }
         });
         Self { messages, directory }
     }
