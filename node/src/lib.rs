@@ -3,14 +3,15 @@
 //!
 //! This crate is internal to `fairpostd`, and not a stable API.
 //!
-//! A request follows one path: [`api`] receives it, [`coordinator`] coordinates it, [`consensus`] orders it, [`ledger`]
-//! decides it, [`store`] persists it, and [`signing`] signs it. [`server`] wires the parts together, as set in
+//! A request follows one path: [`api`] receives it, [`coordinator`] coordinates it, [`consensus`] orders it, the
+//! witness decides it, [`store`] persists it, and [`signing`] signs it. [`server`] wires the parts together, as set in
 //! [`config`]. ARCHITECTURE.md has a table of all modules.
 
 pub mod api;
 pub mod config;
 pub mod consensus;
 pub mod coordinator;
+pub mod direct_rounds;
 pub mod disk_space;
 #[cfg(test)]
 mod fuzzing;
@@ -24,7 +25,6 @@ pub mod messages;
 mod migrate;
 pub mod reconfiguration;
 pub mod recovery;
-mod released_names;
 pub mod scrub;
 pub mod server;
 pub mod signing;

@@ -7,13 +7,13 @@ use fairpost_proto::cert_chain::key_digests;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::{self, ApprovedRevocation};
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tracing::debug;
 
 use super::coordinator::RequestCoordinator;
 use super::error;
-use crate::ledger::MailOutcomeLookup as _;
 use crate::store::Ledger;
 
 /// How long to wait before a revocation is resubmitted.
@@ -42,7 +42,7 @@ pub(super) async fn revoke(
     let without_log = async {
         // An earlier call has waited already, if it has left the revocation here.
         if !contact.direct_rounds.is_log_stalled()
-            && ledger.tenure().revocations().durable(&certificate).is_none()
+            && ledger.tenure().revocations().synced_revocation(&certificate).is_none()
         {
             sleep(LOG_TIMEOUT).await;
         }
@@ -104,7 +104,7 @@ fn check_scope(ledger: &Ledger, requested_revocation: &ApprovedRevocation) -> Re
         && active_revocations.covers_key(&requested_revocation.to_bytes())
         && key_digests(requested_revocation.certificate())
             .iter()
-            .any(|key| active_revocations.name(key).is_none())
+            .any(|key| active_revocations.revoked_as(key).is_none())
     {
         let message = "its CA has already revoked this certificate, but the key still works in any other: revoke \
             another certificate of that key, or a copy from `openssl x509 -badsig -in FILE -out copy.crt`";

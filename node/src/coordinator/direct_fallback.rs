@@ -1,4 +1,4 @@
-//! Falls back on [direct rounds](crate::signing::direct_rounds) for a request that the log does not answer.
+//! Falls back on [direct rounds](crate::direct_rounds) for a request that the log does not answer.
 //!
 //! # Specification
 //!
@@ -15,14 +15,14 @@ use fairpost_api::tls::ClientIpPrefix;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_witness::direct::Driver;
+use fairpost_witness::ledger::DecidedMailRecord;
 use tokio::time::sleep;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
 use super::{ClientQuotaKey, LATE_TOKEN_THRESHOLD, RequestCoordinator, VerifiedRequest, metrics};
-use crate::ledger::DecidedMailRecord;
+use crate::direct_rounds::{Arrival, DriverRequest, LogResult, RequestEnd, Submission};
 use crate::members::error;
-use crate::signing::direct_rounds::{Arrival, DriverRequest, LogResult, RequestEnd, Submission};
 use crate::store::VerifiedThresholdSignature;
 
 /// The retry delay for a request that finds no driver free.

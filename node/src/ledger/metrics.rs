@@ -1,8 +1,7 @@
 //! The ledger's metrics.
 
+use fairpost_witness::ledger::{CommandOutcome, LedgerState};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
-
-use super::{CommandOutcome, LedgerState};
 
 /// The values of the label `outcome`.
 const OUTCOMES: [&str; 10] = [
@@ -38,12 +37,12 @@ pub fn decided(outcomes: &[CommandOutcome]) {
             CommandOutcome::TooLate { .. } => "too_late",
             CommandOutcome::TooEarly { .. } => "too_early",
             CommandOutcome::Invalid(_) => "invalid",
-            CommandOutcome::NotOpened(_) => "not_opened",
+            CommandOutcome::RoundRejected(_) => "not_opened",
             CommandOutcome::Upgraded(_) => "upgraded",
             CommandOutcome::NotUpgraded(_) => "not_upgraded",
             CommandOutcome::Revoked(_) => "revoked",
             CommandOutcome::NotRevoked(_) => "not_revoked",
-            CommandOutcome::UnderRevoked(_) => "under_revoked",
+            CommandOutcome::ReliesOnRevoked(_) => "under_revoked",
         };
         counter!("fairpost_decisions_total", "outcome" => outcome).increment(1);
     }

@@ -1,11 +1,11 @@
 //! The witness's metrics.
 
-pub(super) use fairpost_witness::signing::metrics::share_usable;
+use fairpost_witness::signing::metrics::set_share_usable;
+use fairpost_witness::signing::persistent_state::SigningState;
+use fairpost_witness::signing::safety_rules::RefusalToSign;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
 use super::actor_handle::SigningHandle;
-use super::persistent_state::SigningState;
-use super::safety_rules::RefusalToSign;
 
 /// The states of this node's key share: the values of the label `state`.
 const STATES: [&str; 4] = ["working", "waiting", "closed", "used_up"];
@@ -13,9 +13,9 @@ const STATES: [&str; 4] = ["working", "waiting", "closed", "used_up"];
 /// The value of the label `state`. `used_up` means that the key share may not sign even after a restart.
 const fn state_label(state: &SigningState) -> &'static str {
     match state {
-        SigningState::Open => "working",
-        SigningState::Waits { .. } => "waiting",
-        SigningState::Lost { .. } | SigningState::RolledBack { .. } => "used_up",
+        SigningState::Enabled => "working",
+        SigningState::CheckingRollback { .. } => "waiting",
+        SigningState::StoreLost { .. } | SigningState::RolledBack { .. } => "used_up",
         _ => "closed",
     }
 }
@@ -40,10 +40,10 @@ impl SigningHandle {
         for label in STATES {
             gauge!("fairpost_share_state", "state" => label).set(if label == state { 1.0 } else { 0.0 });
         }
-        share_usable(self.may_sign());
-        gauge!("fairpost_exchanges_undecided").set(self.uncertified() as f64);
+        set_share_usable(self.may_sign());
+        gauge!("fairpost_exchanges_undecided").set(self.uncertified_leaf_count() as f64);
         gauge!("fairpost_oldest_undecided_seconds")
-            .set(self.longest_uncertified().unwrap_or_default().as_secs_f64());
+            .set(self.oldest_uncertified_age().unwrap_or_default().as_secs_f64());
         let convicted = self.blame().watch_convicted().borrow().clone();
         for (index, name) in members {
             let value = if convicted.contains(&index) { 1.0 } else { 0.0 };

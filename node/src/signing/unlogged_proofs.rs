@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use fairpost_witness::records::is_erasable;
 
 use super::{Error, SigningHandle};
-use crate::ledger::MailOutcomeLookup as _;
 use crate::store::Ledger;
 
 /// The exchanges of these proofs by cursor, in the order of the history store.
@@ -16,7 +16,9 @@ impl UnloggedProofs {
     /// Finds those whose retention period has not ended by `now`.
     pub(crate) fn find(witness: &SigningHandle, ledger: &Ledger, now: Timestamp) -> Result<Self, Error> {
         let (mut by_cursor, retention) = (BTreeMap::new(), witness.member().view.parameters().retention);
-        for id in witness.bundled_exchanges()?.into_iter().chain(witness.0.store().all_left()?) {
+        for id in
+            witness.bundled_exchanges()?.into_iter().chain(witness.0.store().exchanges_with_saved_evidence()?)
+        {
             if let Some(outcome) = ledger.standing(&id)?
                 && ledger.token(&id, outcome.verdict)?.is_some()
                 && witness.can_show(&outcome)?

@@ -38,6 +38,11 @@ use bytes::Bytes;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
+use fairpost_witness::ledger::{
+    self, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState,
+    MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotMetadata, VerifiedLogEntry,
+};
+use fairpost_witness::messages::ReceivedVote;
 use fairpost_witness::quorums::{TooFew, check_snapshot_history, check_snapshot_log};
 use metrics::{counter, describe_counter};
 use tokio::runtime;
@@ -46,12 +51,8 @@ use tokio::time::Instant;
 use super::partial_snapshot::{PartialLedger, PartialSnapshot};
 use crate::consensus::state_machine_trait::{self, AppliedPosition, SnapshotRecords};
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{
-    self, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState,
-    MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotMetadata, VerifiedLogEntry,
-};
 use crate::members::PeerRpcClient;
-use crate::signing::{ReceivedVote, log_checkpoint};
+use crate::signing::log_checkpoint;
 use crate::store::{self, Ledger, RestoredLedger, StagedLedger};
 
 pub(super) const BLOCK_RECORD: u8 = 1;
@@ -236,7 +237,7 @@ async fn choose_staging(options: &Options<'_>, second_record: Option<&[u8]>) -> 
         return Ok(partial);
     }
     let (staging, progress) = options.ledger.stage_copy().await?;
-    let expected = progress.as_ref().map(RebuildProgress::held);
+    let expected = progress.as_ref().map(RebuildProgress::position);
     if expected != Some(found) {
         return Err(Error::Held { expected, found });
     }
@@ -296,7 +297,7 @@ pub(crate) struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// Starts with the first record, which is the snapshot's target state; see [`LedgerRebuilder::toward`].
+    /// Starts with the first record, which is the snapshot's target state; see [`LedgerRebuilder::new`].
     pub(crate) fn begin(
         first_record: Option<&[u8]>,
         retention: Span,
@@ -304,7 +305,7 @@ impl SnapshotReader {
     ) -> Result<Self, Error> {
         let rebuilder = match first_record.and_then(<[u8]>::split_first) {
             Some((&STATE_RECORD, state)) => {
-                LedgerRebuilder::toward(state, retention, max_time).map_err(Error::Record)
+                LedgerRebuilder::new(state, retention, max_time).map_err(Error::Record)
             }
             other => Err(Error::Kind { expected: "the state record", found: other.map(|(kind, _)| *kind) }),
         };

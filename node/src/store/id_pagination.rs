@@ -1,10 +1,10 @@
 //! Paginated iteration over the exchange IDs of a column.
 
 use fairpost_proto::ids::ExchangeId;
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 
 use super::ledger::records::EXCHANGES;
 use super::{ColumnFamilySpec, Database, Error, Ledger};
-use crate::ledger::MailOutcomeLookup as _;
 
 /// Ascending ids.
 #[derive(Default)]
@@ -83,9 +83,9 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use fairpost_proto::ids::Verdict;
+    use fairpost_witness::ledger::DecidedMailRecord;
 
     use super::*;
-    use crate::ledger::DecidedMailRecord;
     use crate::store::{Durability, WriteOps, compact_mail_record};
     use crate::testing::{OpenLedger, TestSigners, after};
 
@@ -106,7 +106,7 @@ mod tests {
         let (ledger, leaf) = (world.ledger(dir.path()), world.leaf(1, Verdict::Expired, after(1)));
         let dropped = Some(after(2));
         let record =
-            DecidedMailRecord { leaf, sequence: 1, place: 0, nro: Vec::new(), evidence: None, dropped };
+            DecidedMailRecord { leaf, sequence: 1, leaf_index: 0, nro: Vec::new(), evidence: None, dropped };
         let (record, mut ops) = (compact_mail_record::pack(&record).record, WriteOps::new());
         for even in (0..4 * IdPage::SIZE).step_by(2) {
             ops.put(EXCHANGES, id(even).as_bytes(), record.clone());

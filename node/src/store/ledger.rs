@@ -27,6 +27,10 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::merkle::MerkleNodeSource;
 use fairpost_proto::threshold_signing::Token;
+use fairpost_witness::ledger::{
+    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerState, MailOutcomeLookup,
+    RebuildProgress, RecordedMailOutcome,
+};
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
@@ -45,10 +49,7 @@ use super::{
     WriteOps,
 };
 use crate::host::background_work::BackgroundThrottle;
-use crate::ledger::{
-    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, EpochTimeRange, LedgerPosition, LedgerState,
-    MailOutcomeLookup, RebuildProgress, RecordedMailOutcome,
-};
+use crate::ledger::EpochTimeRange;
 
 /// An encoded token that this node has verified. Its recipients verify it again, so it is not parsed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,7 +188,7 @@ impl Ledger {
 
     /// This ledger's position; `None` before its first entry.
     pub fn end_position(&self) -> Result<Option<LedgerPosition>, Error> {
-        Ok(rebuild_progress(&self.generation().database)?.map(|progress| progress.held()))
+        Ok(rebuild_progress(&self.generation().database)?.map(|progress| progress.position()))
     }
 
     /// Makes `generation` the current one, and returns the previous one.

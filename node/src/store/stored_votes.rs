@@ -10,10 +10,10 @@ use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::voting_round::QuorumCertificateAck;
-use fairpost_witness::signing::persistent_state::name;
+use fairpost_witness::ledger::AppliedEntryRecord;
+use fairpost_witness::signing::persistent_state::digest_of_block;
 
 use super::{ColumnFamilySpec, Database, DatabaseScrub, Error, MemoryBudget};
-use crate::ledger::AppliedEntryRecord;
 
 /// By [`certificate_key`]: the votes on an entry.
 pub(crate) const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certificates");
@@ -26,7 +26,7 @@ pub(crate) const BUNDLE_CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("
 pub(crate) const BUNDLE_EVIDENCE: ColumnFamilySpec = ColumnFamilySpec::new("handed-evidence");
 
 pub(crate) fn certificate_key(block: &AppliedEntryRecord) -> Vec<u8> {
-    [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
+    [&block.sequence.to_be_bytes()[..], digest_of_block(block).as_bytes()].concat()
 }
 
 /// Sorts the rounds of an exchange in their order.

@@ -6,12 +6,12 @@
 use fairpost_api::v1::{ExchangeStage, ExchangeSummary, ListExchangesRequest, ListExchangesResponse};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_witness::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
+use fairpost_witness::signing::vote_tally::Tally;
 use tonic::Status;
 
 use super::verdict_code;
 use crate::api::error::{bad_field, internal};
-use crate::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
-use crate::signing::vote_tally::Tally;
 use crate::signing::{self, SigningHandle};
 use crate::store::Ledger;
 
@@ -150,7 +150,7 @@ fn summarize(
         return Ok(None);
     }
     let token = ledger.token(&leaf.exchange, leaf.verdict).map_err(internal)?;
-    let stage = match (token, tally.releasable(leaf_index as usize)) {
+    let stage = match (token, tally.releasable_leaf(leaf_index as usize)) {
         (Some(_), _) => ExchangeStage::Decided,
         (None, Some(_)) => ExchangeStage::Certified,
         (None, None) => ExchangeStage::Recorded,
@@ -174,9 +174,9 @@ fn summarize(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use fairpost_witness::ledger::{AppliedEntry, LedgerState};
 
     use super::*;
-    use crate::ledger::{AppliedEntry, LedgerState};
     use crate::testing::{OpenLedger as _, TestSigners, after};
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
         let ledger = TestSigners::new().ledger(directory.path());
         for sequence in 1..=4 {
             let mut state = LedgerState { sequence, time: after(sequence), ..ledger.state() };
-            let block = state.close(sequence, vec![]);
+            let block = state.finish_block(sequence, vec![]);
             let applied = AppliedEntry { state, outcomes: vec![], block, exchanges: vec![], nodes: vec![] };
             ledger.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
         }

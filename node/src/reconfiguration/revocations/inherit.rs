@@ -8,6 +8,7 @@ use std::time::Duration;
 use fairpost_api::tls::Credentials;
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::ids::KeyId;
+use fairpost_witness::epoch::revocations::RevocationList;
 use futures::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,7 +18,7 @@ use super::collector::{Collector, Source};
 use super::list_file;
 use crate::host::clock;
 use crate::host::conditions::{ConditionKind, Conditions};
-use crate::ledger::{InheritedRevocations, RevocationList};
+use crate::ledger::InheritedRevocations;
 use crate::members::grpc_clients::connect;
 use crate::reconfiguration::backoff::{Backoff, retry_blocking};
 use crate::reconfiguration::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
@@ -143,7 +144,7 @@ impl RevocationImporter {
                 continue;
             }
             let time_without_old_members = is_previous_epoch_gone.then(|| started_at.elapsed());
-            if let Some(list) = collector.conclude(
+            if let Some(list) = collector.inherited_list(
                 &self.signed_config,
                 self.inherited_revocations(),
                 time_without_old_members,

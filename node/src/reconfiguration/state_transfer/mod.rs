@@ -8,7 +8,7 @@
 //!    highest quorum certificate, the evidence, and when it first saw a receipt (`export`).
 //! 3. **Import.** A new member signs nothing about an older exchange until it has the closings of any `q` old members
 //!    ([`merge_mail_states`], `import`). If they include a token, it never votes. If they include a certificate, it
-//!    abstains in round 1, and reports that certificate for the next round ([`crate::ledger::voting_round`]).
+//!    abstains in round 1, and reports that certificate for the next [round](fairpost_witness::ledger::voting_round).
 //! 4. **Backfill.** In the background it archives the old epoch's log, and imports every exchange that has no token
 //!    there, or that one of `q` old members knows beyond it. It then no longer needs the old members
 //!    (`history_backfill`).
@@ -75,15 +75,22 @@ pub enum Error {
 }
 
 fn to_wire(closing: Closing) -> GetClosingResponse {
-    let Closing { record, certificate, evidence, receipt_millis, voted_round, is_blocked, since_millis } =
-        closing;
+    let Closing {
+        record,
+        certificate,
+        evidence,
+        receipt_millis,
+        voted_round,
+        forbids_verdict,
+        unknown_until_millis: since_millis,
+    } = closing;
     GetClosingResponse {
         record,
         certificate,
         evidence,
         receipt_millis,
         voted_round,
-        is_blocked,
+        is_blocked: forbids_verdict,
         since_millis,
     }
 }
@@ -98,10 +105,18 @@ fn from_wire(response: GetClosingResponse) -> Closing {
         mut evidence,
         receipt_millis,
         voted_round,
-        is_blocked,
+        is_blocked: forbids_verdict,
         since_millis,
     } = response;
     evidence.truncate(MAX_CLOSING_EVIDENCE);
     evidence.shrink_to_fit();
-    Closing { record, certificate, evidence, receipt_millis, voted_round, is_blocked, since_millis }
+    Closing {
+        record,
+        certificate,
+        evidence,
+        receipt_millis,
+        voted_round,
+        forbids_verdict,
+        unknown_until_millis: since_millis,
+    }
 }

@@ -8,6 +8,8 @@ use ed25519_dalek::VerifyingKey;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
+use fairpost_witness::epoch::tenure::HandoverStage;
+use fairpost_witness::signing::persistent_state::SigningState;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -18,11 +20,11 @@ use crate::consensus::{self, VoterSet, purge, sequencer};
 use crate::coordinator::RequestCoordinator;
 use crate::coordinator::leader_progress_probes::{self, LeaderProbes};
 use crate::coordinator::leader_stall_timers::ProgressTimers;
+use crate::direct_rounds::{self, DirectRounds};
 use crate::host::stages::Stage;
 use crate::host::{clock, cores};
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::keys::{KeyShareAvailability, KeyShareFile, KeyShareProvider};
-use crate::ledger::HandoverStage;
 use crate::members::{MemberClients, PeerRpcClient};
 use crate::reconfiguration::boundary::Boundary;
 use crate::reconfiguration::driver;
@@ -37,8 +39,6 @@ use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::raft_log_access::SignerRaftLogReader;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
-use crate::signing::direct_rounds::{self, DirectRounds};
-use crate::signing::persistent_state::SigningState;
 use crate::signing::{
     self, LogDivergenceNotifier, combine_signature_shares, misbehavior, signature_replication, voting_rounds,
 };
@@ -217,11 +217,11 @@ fn restore_tenure(
     let (signed_config, next_config) = (files.signed_config(trust)?, files.next(trust)?);
     driver::end_epoch(tenure, files.successor(trust)?.as_ref(), next_config.as_ref());
     if files.may_be_frozen() {
-        tenure.reach(HandoverStage::Frozen);
+        tenure.advance_to(HandoverStage::Frozen);
     }
     if files.is_rejoined() {
         // Record that this server may have done more in the epoch than its files show.
-        tenure.forget();
+        tenure.mark_state_lost();
     }
     if let Some(signed_config) = &signed_config {
         revocations::load(&context.config.data, tenure.revocations())?;
@@ -231,7 +231,7 @@ fn restore_tenure(
         if trust.view().epoch() >= shared.history.trust().view().epoch() {
             boundary.report(signed_config, &shared.conditions);
         }
-        tenure.begin(boundary.time);
+        tenure.set_boundary(boundary.time);
     }
     Ok((signed_config, next_config))
 }
@@ -247,7 +247,7 @@ fn open_state_importer(
     };
     let key_and_credentials =
         (cert_chain::key_id(&shared.member_state.identity.verifying_key()), &shared.credentials);
-    let boundary = databases.ledger.tenure().boundary().unwrap_or(signed_config.from);
+    let boundary = databases.ledger.tenure().boundary().unwrap_or(signed_config.starts_at);
     let state_importer =
         StateImporter::open((trust, boundary), key_and_credentials, witness, shared.history.clone())?;
     if let Some(state_importer) = &state_importer {
@@ -292,10 +292,10 @@ async fn recover_stores(
     // harmless only if this node alone is a majority.
     if view.quorum().majority() > 1
         && log.is_new()?
-        && (ledger.tenure().is_forgotten()
+        && (ledger.tenure().may_have_lost_state()
             || has_participated(
                 &signing_state,
-                witness.number()?,
+                witness.signature_counter()?,
                 &CeremonyFilePaths::new(config),
                 &identity.verifying_key(),
             ))
@@ -419,7 +419,7 @@ fn start_contact(
         is_clock_wrong: Box::new(move || raft.is_clock_wrong()),
         stop: tasks.shutdown_signal(),
     });
-    let replication_task = replication_task.with_direct_rounds(direct_rounds.clone());
+    let replication_task = replication_task.with_repair_fallback(direct_rounds.repair_fallback());
     tasks.spawn(direct_rounds.clone().run());
     tasks.spawn(Stage::Order.measure_task(sequencer_task.run()));
     tasks.spawn(combiner_task.run());
@@ -462,7 +462,7 @@ fn has_participated(
 ) -> bool {
     signature_count > 0
         || match signing_state {
-            SigningState::Lost { .. } | SigningState::Damaged { .. } => true,
+            SigningState::StoreLost { .. } | SigningState::Damaged { .. } => true,
             // A member that has lost all its state has no share, but the ceremony's transcript, fetched from the
             // others, shows whether it had one.
             SigningState::NoShare => ceremony_files.had_share(cert_chain::key_id(identity)),

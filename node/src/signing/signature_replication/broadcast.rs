@@ -56,10 +56,10 @@ async fn wait_for_batch(max_wait: Duration, queue_length: usize, tenure: &EpochT
 
 #[cfg(test)]
 mod tests {
+    use fairpost_witness::epoch::tenure::HandoverStage;
     use futures::poll;
 
     use super::*;
-    use crate::ledger::HandoverStage;
 
     #[tokio::test]
     async fn a_full_call_is_sent_without_delay() {
@@ -72,7 +72,7 @@ mod tests {
         let ownership = EpochTimeRange::default();
         let mut batch_wait = std::pin::pin!(wait_for_batch(Duration::from_secs(3600), 0, &ownership));
         assert!(poll!(batch_wait.as_mut()).is_pending());
-        ownership.reach(HandoverStage::Stopped);
+        ownership.advance_to(HandoverStage::Stopped);
         assert!(poll!(batch_wait).is_ready());
     }
 }

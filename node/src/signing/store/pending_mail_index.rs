@@ -14,12 +14,12 @@
 use std::time::Duration;
 
 use fairpost_proto::ids::ExchangeId;
+use fairpost_witness::ledger::{LedgerPosition, LedgerState};
 use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use super::{Error, META, MailIndex, Store};
 use crate::host::{background_work, ticker};
-use crate::ledger::{LedgerPosition, LedgerState};
 use crate::store::{self, Durability, IdPage, Ledger, LowDiskWritePolicy, WriteOps};
 
 /// The prefix of an indexed ID.
@@ -39,7 +39,7 @@ pub(super) fn add(ops: &mut WriteOps, exchange: &ExchangeId) {
 }
 
 fn put_watermark(ops: &mut WriteOps, &LedgerState { sequence, history, .. }: &LedgerState) {
-    ops.put(META, WATERMARK, LedgerPosition { sequence, history, exchanges: 0 }.to_bytes());
+    ops.put(META, WATERMARK, LedgerPosition { sequence, history, exchange_count: 0 }.to_bytes());
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

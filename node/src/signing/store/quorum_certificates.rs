@@ -3,13 +3,13 @@
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 
 use super::forked_log_entries::{read_client_command, write_client_command};
 use super::{
     ACKNOWLEDGEMENTS, BUNDLE_CERTIFICATES, BUNDLE_EVIDENCE, Error, Store, pending_mail_index, round_key,
     write_acknowledgements,
 };
-use crate::signing::quorum_certificate::QuorumCertificateBundle;
 use crate::store::{Durability, ScanOrder, WriteOps};
 
 impl Store {
@@ -41,7 +41,7 @@ impl Store {
     pub async fn take_over(&self, bundles: &[QuorumCertificateBundle]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for bundle in bundles {
-            let (leaf, ClientCommand { verdict, nro, evidence }) = (bundle.leaf(), bundle.demand());
+            let (leaf, ClientCommand { verdict, nro, evidence }) = (bundle.leaf(), bundle.command());
             let key = round_key(&leaf.exchange, leaf.round);
             ops.put(BUNDLE_CERTIFICATES, &key, bundle.certificate().to_bytes());
             pending_mail_index::add(&mut ops, &leaf.exchange);

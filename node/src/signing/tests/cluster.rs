@@ -10,7 +10,10 @@ use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::ledger::LedgerState;
 use fairpost_witness::messages::advance::AdvanceReply;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
+use fairpost_witness::messages::{NewVotingRoundReply, ReceivedVote};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -19,15 +22,13 @@ use tokio::sync::RwLock;
 
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
-use crate::ledger::LedgerState;
+use crate::direct_rounds::{self, DirectRounds};
 use crate::members::{CallFuture, StubPeerRpcClient};
 use crate::messages::{
-    NewVotingRoundReply, PartialOrFullSignature, QuorumCertificateBundle, ReceivedVote,
-    ReplicatedThresholdSignature, SignatureShareReply, SignatureShareRequestError,
+    PartialOrFullSignature, ReplicatedThresholdSignature, SignatureShareReply, SignatureShareRequestError,
 };
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
 use crate::signing::combine_signature_shares;
-use crate::signing::direct_rounds::{self, DirectRounds};
 use crate::signing::signature_replication::{ReplicationHandle, ReplicationTask};
 use crate::signing::voting_rounds::{self, CommandProposer};
 use crate::state_machine::LedgerStateMachine;
@@ -499,7 +500,7 @@ impl Cluster {
             loop {
                 match self.collect_token(member, exchange).await {
                     Err(collect_signature_shares::Error::TooFew { .. }) => {
-                        self.members[0].round_trigger.stuck(*exchange)
+                        self.members[0].round_trigger.report_stuck(*exchange)
                     }
                     token => return token.unwrap(),
                 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use fairpost_witness::ledger::{AppliedEntryRecord, LedgerPosition, LedgerState};
+
 use super::Ledger;
 use super::records::{
     BLOCKS, MEMBERSHIP, META, RAFT_POSITION, STATE, block, or_corrupt, record_of_round, state_at,
 };
-use crate::ledger::{AppliedEntryRecord, LedgerPosition, LedgerState};
 use crate::store::snapshot_install::LedgerDatabase;
 use crate::store::{Error, ScanOrder};
 
@@ -78,7 +79,7 @@ impl LedgerReadView {
         sink(SnapshotRecord::State(&self.state.to_bytes()))?;
         let start = match receiver_position {
             Some(position) if self.begins_with(&position)? => position,
-            _ => LedgerPosition { sequence: 0, exchanges: 0, history: LedgerState::empty().history },
+            _ => LedgerPosition { sequence: 0, exchange_count: 0, history: LedgerState::empty().history },
         };
         if start.sequence > 0 {
             sink(SnapshotRecord::Held(&start.to_bytes()))?;
@@ -88,7 +89,8 @@ impl LedgerReadView {
         for row in database.range(BLOCKS, &first, Some(&end), ScanOrder::Ascending)? {
             let bytes = row?.1;
             let block = or_corrupt(database, AppliedEntryRecord::parse(&bytes))?;
-            let leaves_to_skip = if block.sequence == start.sequence { start.exchanges as usize } else { 0 };
+            let leaves_to_skip =
+                if block.sequence == start.sequence { start.exchange_count as usize } else { 0 };
             if block.sequence > start.sequence {
                 sink(SnapshotRecord::Block(&bytes))?;
             }

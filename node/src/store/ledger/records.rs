@@ -3,10 +3,11 @@
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::merkle::{MerkleFrontier, MerkleNodeSource};
-
-use crate::ledger::{
-    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, RebuildProgress, RecordedMailOutcome,
+use fairpost_witness::ledger::{
+    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, Error as RecordError, LedgerState, RebuildProgress,
+    RecordedMailOutcome,
 };
+
 use crate::store::{ColumnFamilySpec, Database, Error, WriteOps, compact_mail_record, revocations};
 
 /// Each exchange's record from its latest voting round.
@@ -47,11 +48,11 @@ pub(in crate::store) fn state_at(database: &Database, sequence: u64) -> Result<L
     }
     let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };
     let missing_error = || corrupt(format!("ledger block {sequence} is missing"));
-    let AppliedEntryRecord { head, history, time, log_size, raised: raised_level, .. } =
+    let AppliedEntryRecord { header_digest, history, time, log_size, raised_level, .. } =
         block(database, sequence)?.ok_or_else(missing_error)?;
     let log = MerkleFrontier::at(&MerkleNodeStore(database), log_size)
         .map_err(|error| corrupt(error.to_string()))?;
-    Ok(LedgerState { sequence, head, history, time, log, raised: raised_level })
+    Ok(LedgerState { sequence, header_digest, history, time, log, raised_level })
 }
 
 /// The exchange's recorded outcome, if it is decided.
@@ -119,11 +120,11 @@ fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<Decided
 /// Why an exchange's record could not be reassembled.
 enum UnpackError {
     Store(Error),
-    Record(crate::ledger::Error),
+    Record(RecordError),
 }
 
-impl From<crate::ledger::Error> for UnpackError {
-    fn from(error: crate::ledger::Error) -> Self {
+impl From<RecordError> for UnpackError {
+    fn from(error: RecordError) -> Self {
         Self::Record(error)
     }
 }
@@ -203,7 +204,7 @@ pub(super) fn stored_state(database: &Database) -> Result<LedgerState, Error> {
 pub(in crate::store) fn rebuild_progress(database: &Database) -> Result<Option<RebuildProgress>, Error> {
     let state = stored_state(database)?;
     let last_block = block(database, state.sequence)?;
-    Ok(last_block.map(|last| RebuildProgress::behind(state, &last)))
+    Ok(last_block.map(|last| RebuildProgress::after_block(state, &last)))
 }
 
 /// Checks that the stored state matches the last block. A snapshot's blocks are written first, and its state last.
@@ -246,7 +247,7 @@ pub(super) fn parse_block(
 
 pub(in crate::store) fn or_corrupt<T>(
     database: &Database,
-    record: Result<T, crate::ledger::Error>,
+    record: Result<T, RecordError>,
 ) -> Result<T, Error> {
     record.map_err(|error| Error::Corrupt { path: database.path().to_owned(), reason: error.to_string() })
 }

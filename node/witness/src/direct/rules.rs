@@ -25,7 +25,7 @@ pub const fn is_direct(round: VotingRound) -> bool {
 }
 
 /// The index of the member that picks the opening of this round, among `n`.
-pub fn coordinator(exchange: &ExchangeId, round: VotingRound, n: usize) -> u16 {
+pub fn proposer(exchange: &ExchangeId, round: VotingRound, n: usize) -> u16 {
     let [first_byte, ..] = *exchange.as_bytes();
     ((u64::from(round.get()) + u64::from(first_byte)) % n as u64) as u16
 }
@@ -54,10 +54,10 @@ pub fn may_state(
         return Err(RefusalToSign::WrongKindOfRound { round });
     }
     if let Some(promised) = prior_signatures.promised.filter(|promised| *promised >= round) {
-        return Err(RefusalToSign::Promised { promised, asked: round });
+        return Err(RefusalToSign::Promised { promised, requested: round });
     }
     safety_rules::may_report(certified_round, round)?;
-    if reasons.is_empty() { Err(RefusalToSign::NothingYet) } else { Ok(()) }
+    if reasons.is_empty() { Err(RefusalToSign::NoReasonToRetry) } else { Ok(()) }
 }
 
 /// The vote for the leaf with this hash. It names the empty log, which has only one root, so that no verifier takes it

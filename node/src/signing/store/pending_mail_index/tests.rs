@@ -2,13 +2,13 @@ use bytes::Bytes;
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{Command, Entry};
+use fairpost_witness::ledger::{self, AppliedEntryRecord};
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
+use fairpost_witness::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord};
+use fairpost_witness::signing::vote_tally::{Tally, VoteBitmap};
 
-use super::super::{ReceiptArrivalRecord, VOTED_LEAVES};
+use super::super::VOTED_LEAVES;
 use super::*;
-use crate::ledger::{self, AppliedEntryRecord};
-use crate::messages::QuorumCertificateBundle;
-use crate::signing::persistent_state::PreviousEpochMailState;
-use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::testing::{LedgerMessages, OpenLedger, TestSigners, after, open};
 
 struct Server {
@@ -90,10 +90,10 @@ async fn every_kind_of_record_is_indexed() {
             .unwrap();
     store.take_over(&[bundle]).await.unwrap();
     store
-        .put_receipt(&world.exchange(4), &ReceiptArrivalRecord { seen: after(1), signed: None })
+        .put_receipt(&world.exchange(4), &ReceiptArrivalRecord { seen_at: after(1), nro_and_nrr: None })
         .await
         .unwrap();
-    store.inherit(&world.exchange(5), &PreviousEpochMailState::nothing(after(1)), &[], None).await.unwrap();
+    store.inherit(&world.exchange(5), &PreviousEpochMailState::blank(after(1)), &[], None).await.unwrap();
     server.log_and_vote(6).await;
     assert_eq!(server.unlogged().await, [1, 2, 3, 4, 5]);
     server.prune().await;

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::ledger::MailOutcomeLookup as _;
+use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 
 use super::*;
-use crate::ledger::MailOutcomeLookup as _;
-use crate::messages::QuorumCertificateBundle;
 use crate::recovery::evidence_retention::{BATCH_SIZE, RetentionTask};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,7 +74,7 @@ async fn a_direct_verdict_is_erased_by_its_own_time() {
     cluster.commit(1, Verdict::Withdrawn).await;
     cluster.wait_for_votes(0).await;
     let member @ Member { ledger, store, witness, .. } = &cluster.members[0];
-    until("the end of the mail's wait for a certificate", || witness.uncertified() == 0).await;
+    until("the end of the mail's wait for a certificate", || witness.uncertified_leaf_count() == 0).await;
     let retention = cluster.world.view.parameters().retention;
     let has_evidence_after = async |time: Timestamp| {
         let task = RetentionTask::new(ledger.clone(), store.clone(), retention);
@@ -94,11 +94,11 @@ async fn a_leaf_on_a_branch_is_repaired_directly() {
     let cluster = Cluster::start().await;
     cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released)), (&[3], (1, Verdict::Withdrawn))]).await;
     let Member { replication_task, replication, collector, witness, direct_rounds, .. } = &cluster.members[3];
-    let task = replication_task.lock().take().unwrap().with_direct_rounds(direct_rounds.clone());
+    let task = replication_task.lock().take().unwrap().with_repair_fallback(direct_rounds.repair_fallback());
     tokio::spawn(task.run(collector.clone(), witness.clone(), cluster.stop.subscribe()));
     until("the detection of the missing proof", || replication.missing().all == 1).await;
     let proof = cluster.wait_until_settled(3..4, &cluster.world.exchange(1)).await;
     assert_eq!((proof.leaf.verdict, proof.leaf.round), (Verdict::Released, VotingRound::FIRST));
     until("the repair of the missing proof", || replication.missing().all == 0).await;
-    until("the end of the mail's wait for a certificate", || witness.uncertified() == 0).await;
+    until("the end of the mail's wait for a certificate", || witness.uncertified_leaf_count() == 0).await;
 }

@@ -57,7 +57,7 @@ pub struct Driver {
     /// Revocations for this server's own member to store: at most one from each member.
     new_revocations: VecDeque<(u16, Vec<u8>)>,
     is_quorum_ready: bool,
-    /// The highest round's opening that its coordinator has voted for.
+    /// The highest round's opening that its proposer has voted for.
     proposal: Option<Proposal>,
     certificate: Option<(QuorumCertificate, ClientCommand)>,
     /// Those of `certificate`, by member.
@@ -289,7 +289,8 @@ impl Driver {
         progress
     }
 
-    /// An opening for the member with this index, if it coordinates a round that has its statements but no leaf yet.
+    /// An opening for the member with this index, if it is the proposer of a round that has its statements but no leaf
+    /// yet.
     fn opening_for<F: DirectStorage>(
         &self,
         index: u16,
@@ -302,7 +303,7 @@ impl Driver {
         };
         let is_needed = Some(round) > proposed_round.max(certified_round)
             && !self.has_proof()
-            && rules::coordinator(&self.exchange, round, self.quorum.n()) == index;
+            && rules::proposer(&self.exchange, round, self.quorum.n()) == index;
         let Some(last_round) = VotingRound::new(round.get() - 1).filter(|_| is_needed) else {
             return Ok(None);
         };
@@ -318,7 +319,7 @@ impl Driver {
         }
         let view = &stored_state.member.view;
         let propose = |promises: &CollectedPaxosPromises| -> Result<Option<Proposal>, F::Error> {
-            let opening = stored_state.next_round(self.exchange, last_round, promises, clock)?;
+            let opening = stored_state.next_round_opening(self.exchange, last_round, promises, clock)?;
             // An opening that needs an entry's time is invalid here. The next round will have later clocks.
             Ok(opening.and_then(|(opening, _)| Proposal::derive(view, &self.exchange, &opening).ok()))
         };

@@ -55,7 +55,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Takes the member's statement and vote, and its opening if it is the coordinator.
+    /// Takes the member's statement and vote, and its opening if it is the proposer.
     fn take_signatures(
         &mut self,
         view: &View,
@@ -83,10 +83,10 @@ impl Driver {
             progress.opening.as_ref().filter(|opening| call::round_of(opening) > proposed_round)
         {
             let proposal = Proposal::derive(view, &self.exchange, opening)?;
-            if rules::coordinator(&self.exchange, proposal.leaf.round, self.quorum.n()) != index
+            if rules::proposer(&self.exchange, proposal.leaf.round, self.quorum.n()) != index
                 || !rules::is_vote_for(view, vote.payload(), proposal.leaf.hash())
             {
-                return Err(InvalidMessage::Content("an opening without its coordinator's vote"));
+                return Err(InvalidMessage::Content("an opening without its proposer's vote"));
             }
             self.proposal = Some(proposal);
         }
@@ -159,7 +159,7 @@ impl Driver {
     ) {
         let (view, revocations) = (&stored_state.member.view, stored_state.storage().revocations());
         let is_usable = |command: &ClientCommand| {
-            revocations.forbid(command.verdict, &command.nro, command.evidence.as_deref()).is_none()
+            revocations.find_revoked(command.verdict, &command.nro, command.evidence.as_deref()).is_none()
                 && call::check_evidence(view, &self.exchange, command, clock).is_some()
         };
         for command in &progress.evidence {
@@ -171,7 +171,7 @@ impl Driver {
         if let Some(revocation) = &progress.revocation
             && self.new_revocations.iter().all(|(source, _)| *source != index)
             && call::check_revocation(view, revocation)
-                .is_some_and(|name| revocations.durable(&name).is_none())
+                .is_some_and(|name| revocations.synced_revocation(&name).is_none())
         {
             self.new_revocations.push_back((index, revocation.clone()));
         }

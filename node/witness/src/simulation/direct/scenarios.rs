@@ -31,13 +31,13 @@ impl Run<'_> {
         first
     }
 
-    /// The coordinator of the first round, and a request that makes it vote. Any quorum has signed the opening.
+    /// The proposer of the first round, and a request that makes it vote. Any quorum has signed the opening.
     pub(super) fn first_opening(&self, verdicts: &[Verdict]) -> (usize, AdvanceRequest) {
         let (world, mut request) = (&self.inputs.world, self.first_request(Verdict::Expired));
         let statements = [0, 1, BYZANTINE]
             .map(|member| world.statement(member, (1, first_round().get()), self.time(), |it| it.number = 0));
         request.progress.opening = Some(world.opening(1, &statements, verdicts));
-        (rules::coordinator(&request.exchange, first_round(), 4).into(), request)
+        (rules::proposer(&request.exchange, first_round(), 4).into(), request)
     }
 
     /// Runs a driver whose calls take no time, and which the Byzantine member does not answer.
@@ -89,9 +89,9 @@ fn an_outage_leaves_no_promise() {
     run.members[2].engine.lock().unwrap();
     run.admit(0, first, inputs.commands[&(1, Verdict::Withdrawn)].clone());
     run.play_direct(60_000);
-    run.members[2].engine.unlocked();
+    run.members[2].engine.on_share_unlocked();
     run.play_direct(9_900);
-    assert!(run.members.iter().all(|member| member.storage.all_promised().unwrap().is_empty()));
+    assert!(run.members.iter().all(|member| member.storage.promised_exchanges().unwrap().is_empty()));
     run.play_direct(5_000);
     assert_eq!(run.check_proofs(&first), Verdict::Withdrawn);
 }
@@ -106,7 +106,7 @@ fn a_clock_alarm_withholds_the_statement() {
         .into();
     let call = VerifiedCall::new(&inputs.world.view, 1, request, run.time()).unwrap();
     let (now, engine) = (run.members[0].now(run.clock), &mut run.members[0].engine);
-    engine.at(now);
+    engine.set_time(now);
     for has_clock_alarm in [true, false] {
         let batch = engine.advance(vec![call.clone(), call.clone()], has_clock_alarm).unwrap();
         assert_eq!(batch.writes().count(), usize::from(!has_clock_alarm));
@@ -114,7 +114,7 @@ fn a_clock_alarm_withholds_the_statement() {
             engine.advance(Vec::new(), false).is_err() && engine.vote(1, 1).is_err(),
             "a write is outstanding"
         );
-        let replies = engine.direct_synced(batch);
+        let replies = engine.on_direct_batch_synced(batch);
         assert!(replies[0].as_ref().unwrap().reply.progress.statements.is_empty(), "nothing was written");
         assert!(replies[1].is_err(), "a batch has one step for each mail");
     }
@@ -170,9 +170,9 @@ fn an_erased_direct_verdict_stays_settled() {
 fn early_statements_expire_no_mail() {
     let inputs = RunInputs::new(1);
     let mut run = exact_clock_run(&inputs, None);
-    let (coordinator, request) = run.first_opening(&[]);
+    let (proposer, request) = run.first_opening(&[]);
     run.clock += 2 * LIFETIME * 1000;
-    assert!(run.call(BYZANTINE, coordinator, &request).is_err());
+    assert!(run.call(BYZANTINE, proposer, &request).is_err());
 }
 
 /// One member gives its statement before all record a receipt, and another only after the grace period.
@@ -190,8 +190,8 @@ fn expire_by_an_old_statement(disabled_rule: Option<DisabledSafetyRule>) {
     let false_statement = inputs.world.statement(BYZANTINE, (1, first_round().get()), run.time(), |_| {});
     let (mut request, [early, late]) = (run.first_request(Verdict::Expired), statements);
     request.progress.opening = Some(inputs.world.opening(1, &[early, late, false_statement], &[]));
-    let coordinator = rules::coordinator(&first, first_round(), 4).into();
-    let reply = run.call(BYZANTINE, coordinator, &request).unwrap().unwrap();
+    let proposer = rules::proposer(&first, first_round(), 4).into();
+    let reply = run.call(BYZANTINE, proposer, &request).unwrap().unwrap();
     assert!(reply.progress.votes.is_empty(), "a vote to expire a timely receipt");
     run.admit(0, first, command(Verdict::Expired).clone());
     run.play_direct(BOUND_MILLIS);
@@ -253,26 +253,29 @@ fn a_direct_promise_ends_the_rounds_of_the_log() {
     assert!(!run.members[0].engine.is_any_contested(), "the member expects no round from the log");
 }
 
-/// Runs `interruption` between the coordinator's choice of a vote and the sync. Returns its result, and whether the
-/// coordinator then signs the vote.
+/// Runs `interruption` between the proposer's choice of a vote and the sync. Returns its result, and whether the
+/// proposer then signs the vote.
 fn interrupt_a_vote(
     disabled_rule: Option<DisabledSafetyRule>,
     interruption: fn(&Run<'_>, usize) -> bool,
 ) -> (bool, bool) {
     let inputs = RunInputs::new(1);
     let mut run = exact_clock_run(&inputs, disabled_rule);
-    let (coordinator, request) = run.first_opening(&[Verdict::Withdrawn]);
-    let batch = run.begin_step(BYZANTINE, coordinator, &request).unwrap();
+    let (proposer, request) = run.first_opening(&[Verdict::Withdrawn]);
+    let batch = run.begin_step(BYZANTINE, proposer, &request).unwrap();
     assert!(batch.writes().any(|write| write.vote.is_some()));
-    let result = interruption(&run, coordinator);
-    (result, !run.finish_step(coordinator, request.exchange, batch).progress.votes.is_empty())
+    let result = interruption(&run, proposer);
+    (result, !run.finish_step(proposer, request.exchange, batch).progress.votes.is_empty())
 }
 
 fn sign_a_start_before_the_sync(disabled_rule: Option<DisabledSafetyRule>) {
     let (has_signed_start, has_voted) = interrupt_a_vote(disabled_rule, |run, member| {
         let member = &run.members[member];
-        member.storage.tenure().end(EpochEndTime { with: Timestamp::EPOCH, is_agreed: false });
-        !member.rebuilder.has_any_since(Timestamp::EPOCH, run.skew()).unwrap()
+        member
+            .storage
+            .tenure()
+            .set_end(EpochEndTime { last_creation_time: Timestamp::EPOCH, is_agreed: false });
+        !member.rebuilder.may_have_voted_since(Timestamp::EPOCH, run.skew()).unwrap()
     });
     assert!(has_signed_start && !has_voted, "a vote on a mail of the next epoch");
 }
@@ -290,7 +293,10 @@ fn one_check_of_the_bounds_would_miss_a_start() {
 
 fn freeze_before_the_sync(disabled_rule: Option<DisabledSafetyRule>) {
     let (has_frozen, has_voted) = interrupt_a_vote(disabled_rule, |run, member| {
-        run.members[member].storage.tenure().end(EpochEndTime { with: Timestamp::MAX, is_agreed: true });
+        run.members[member]
+            .storage
+            .tenure()
+            .set_end(EpochEndTime { last_creation_time: Timestamp::MAX, is_agreed: true });
         run.members[member].engine.freeze()
     });
     assert!(has_voted && !has_frozen, "a vote that a closing can lack");

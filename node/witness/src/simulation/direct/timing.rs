@@ -158,10 +158,10 @@ impl Run<'_> {
             (self.members[member].storage.clone(), *verdicts.choose(&mut self.random).unwrap());
         let commands = [self.inputs.commands[&(number, verdict)].clone().into()];
         let state = || {
-            let promised = storage.signed(&exchange, VotingRound::FIRST).unwrap().promised;
+            let promised = storage.prior_signatures(&exchange, VotingRound::FIRST).unwrap().promised;
             let voted =
                 storage.disk(|disk| disk.voted.keys().filter(|(_, round)| !is_direct(*round)).count());
-            (voted, promised, storage.held(&exchange).unwrap())
+            (voted, promised, storage.certificate_location(&exchange).unwrap())
         };
         let old_state = state();
         match self.random.gen_range(0..20) {
@@ -212,7 +212,7 @@ impl Run<'_> {
     pub(in crate::simulation) fn describe_rounds(&self, exchange: &ExchangeId) -> String {
         let describe = |member: usize| {
             let storage = &self.members[member].storage;
-            let promised = storage.signed(exchange, VotingRound::FIRST).unwrap().promised;
+            let promised = storage.prior_signatures(exchange, VotingRound::FIRST).unwrap().promised;
             let certified =
                 storage.received_bundle(exchange).unwrap().map(|certificate| certificate.leaf().round);
             let (voted, receipt) =
@@ -225,7 +225,7 @@ impl Run<'_> {
     }
 }
 
-/// Has enough mails that each member is likely to coordinate the first round of one.
+/// Has enough mails that each member is likely to be the first proposer of one.
 fn inputs_for(member_count: u8) -> RunInputs {
     let (world, faults) = (TestSigners::new(), usize::from(member_count - 1) / 3);
     let (commitment, shares) =
@@ -315,8 +315,8 @@ fn catching_up_on_one_statement_is_found() {
 }
 
 #[test]
-fn rounds_without_a_coordinator_are_found() {
-    assert_detected(DisabledSafetyRule::Coordinator, "misses its bound");
+fn rounds_without_a_proposer_are_found() {
+    assert_detected(DisabledSafetyRule::Proposer, "misses its bound");
 }
 
 #[test]

@@ -16,7 +16,9 @@ use std::time::Instant;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_witness::direct::Driver;
+use fairpost_witness::ledger::MailOutcomeLookup as _;
 use fairpost_witness::messages::advance::AdvanceReply;
+use fairpost_witness::signing::engine::ClockReading;
 use futures::future::{BoxFuture, Fuse, FusedFuture as _, FutureExt as _};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -25,9 +27,7 @@ use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
 use super::{Arrival, DirectRounds};
-use crate::ledger::MailOutcomeLookup as _;
 use crate::signing::Error;
-use crate::signing::engine::ClockReading;
 
 /// The log's answer to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub(super) struct DriverTask {
 impl Drop for DriverTask {
     fn drop(&mut self) {
         self.direct_rounds.0.running_drivers.lock().remove(&self.exchange);
-        self.direct_rounds.witness().0.direct_steps.proof_waiters.wake(&self.exchange);
+        self.direct_rounds.witness().direct_steps().proof_waiters.wake(&self.exchange);
     }
 }
 
@@ -139,7 +139,7 @@ impl DriverTask {
     /// Drives the mail, and returns whether it needs no further driver. `undecided_slot` is released as soon as there
     /// is a verdict, because a silent member prolongs the delivery.
     pub(super) async fn run(self, undecided_slot: Option<OwnedSemaphorePermit>) -> bool {
-        let (store, exchange) = (self.direct_rounds.witness().0.store(), &self.exchange);
+        let (store, exchange) = (self.direct_rounds.witness().store(), &self.exchange);
         let result = async {
             let is_done = Box::pin(self.drive(undecided_slot)).await?;
             if is_done && store.is_marked(exchange)? {
@@ -177,7 +177,7 @@ impl DriverTask {
                 return Ok(false);
             } else if attempts.in_flight.is_empty() && witness.ledger().standing(&self.exchange)?.is_some() {
                 // The log's next round may be in a long backoff, and should come first.
-                self.direct_rounds.0.options.round_trigger.stuck(self.exchange);
+                self.direct_rounds.0.options.round_trigger.report_stuck(self.exchange);
             }
             // The driver's timers advance only with a turn.
             let now = ClockReading { instant: turn_began_at, ..self.now() };

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit};
 use fairpost_proto::ids::{ExchangeId, KeyId};
+use fairpost_witness::ledger::{DecidedMailRecord, MailOutcomeLookup as _};
 use tokio::sync::oneshot;
 use tokio::time::sleep_until;
 
@@ -17,13 +18,12 @@ use super::drivers::DriverHandle;
 use super::{Arrival, DirectRounds, Submission};
 use crate::host::fair_queue::{QueueLimits, RequestLimits};
 use crate::host::fair_semaphore::FairSemaphore;
-use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _};
 use crate::signing::Error;
 use crate::store::VerifiedThresholdSignature;
 
 /// The running drivers, and those with the requests that wait for one: for a party, for a source, and in total. A
 /// gateway is one source, and its mailing one party, so both get most.
-pub(in crate::signing) const DRIVER_LIMITS: QueueLimits = QueueLimits {
+pub(crate) const DRIVER_LIMITS: QueueLimits = QueueLimits {
     lane: RequestLimits { max_active: 160, capacity: 224 },
     group: RequestLimits { max_active: 192, capacity: 288 },
     total: RequestLimits { max_active: 256, capacity: 512 },
