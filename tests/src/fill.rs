@@ -21,12 +21,7 @@ use fairpost_node::config::Config;
 use fairpost_node::consensus::LogStore;
 use fairpost_node::host::clock;
 use fairpost_node::keys::KeyShareFile;
-use fairpost_node::ledger::{
-    self, AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, MailOutcomeLookup,
-    RecordedMailOutcome,
-};
 use fairpost_node::signing::store::Store as WitnessStore;
-use fairpost_node::signing::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use fairpost_node::store::{
     self, DataDir, Database, DatabaseKind, Ledger, LedgerOpenOptions, MemoryBudget, Writer,
 };
@@ -41,6 +36,11 @@ use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::Vote;
+use fairpost_witness::ledger::{
+    self, AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, MailOutcomeLookup,
+    RecordedMailOutcome,
+};
+use fairpost_witness::signing::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use rand::RngCore as _;
 use rand::rngs::OsRng;
 
@@ -252,12 +252,13 @@ fn apply_commands(
         epoch: view.epoch(),
         term: 1,
         sequence: state.sequence + 1,
-        previous: state.head,
+        previous: state.header_digest,
         time,
         batch: Digest::of(&batch),
     };
     let head = Signed::sign(head, fairpost_proto::cert_chain::key_id(&leader.verifying_key()), leader);
-    let mut next = LedgerState { sequence: state.sequence + 1, head: head.digest(), time, ..state.clone() };
+    let mut next =
+        LedgerState { sequence: state.sequence + 1, header_digest: head.digest(), time, ..state.clone() };
     let (mut exchanges, mut nodes) = (Vec::new(), Vec::new());
     for (command, index) in commands.iter().zip(0..) {
         let nro = Signed::<Nro>::parse(&command.nro)?;
@@ -274,13 +275,13 @@ fn apply_commands(
         exchanges.push(DecidedMailRecord {
             leaf,
             sequence: next.sequence,
-            place: index,
+            leaf_index: index,
             nro,
             evidence,
             dropped: None,
         });
     }
-    let block = next.close(next.sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
+    let block = next.finish_block(next.sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
     if state.sequence.is_multiple_of(BLOCK_CHECK_INTERVAL as u64) {
         let entry = Entry::parse(&log_entry::write(&head, &batch))?;
         let Ok(applied) = ledger::apply(view, state, &entry, next.sequence, &NoEarlierOutcomes);

@@ -8,13 +8,15 @@ use anyhow::Context as _;
 use ed25519_dalek::SigningKey;
 use fairpost_node::consensus::message::{CommittedLeaderId, Entry, EntryPayload, LogId, TypeConfig};
 use fairpost_node::consensus::{LogRetention, LogStore, Proposal};
-use fairpost_node::ledger::{self, AppliedEntryRecord, LedgerState, MailOutcomeLookup, RecordedMailOutcome};
 use fairpost_node::store::{DatabaseKind, MemoryBudget, Writer};
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::log_entry::{self, Command, EntryHeader};
+use fairpost_witness::ledger::{
+    self, AppliedEntryRecord, LedgerState, MailOutcomeLookup, RecordedMailOutcome,
+};
 
 use crate::{Cluster, open_ledger};
 
@@ -85,7 +87,7 @@ impl LogBranch {
             epoch: self.view.epoch(),
             term: leader.term,
             sequence: self.state.sequence + 1,
-            previous: self.state.head,
+            previous: self.state.header_digest,
             time,
             batch: Digest::of(&batch),
         };

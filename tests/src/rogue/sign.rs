@@ -11,7 +11,6 @@ use fairpost_api::v1::{
     BallotVote, CastVotesRequest, CommandResult, ForwardRequest, GetSharesRequest, GetStatementRequest,
     GetVotesRequest, ShareResult,
 };
-use fairpost_node::ledger::AppliedEntryRecord;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -22,6 +21,7 @@ use fairpost_proto::threshold_signing::{self, SignatureShare, Token};
 use fairpost_proto::verify;
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
+use fairpost_witness::ledger::AppliedEntryRecord;
 use futures::future::try_join_all;
 use futures::stream;
 use tonic::{Code, Request};

@@ -29,7 +29,7 @@ pub async fn expect_erasable(gateway: &Gateway, exchange: &str) -> anyhow::Resul
         );
     }
     // With another database's files, the content would stay.
-    store.expect_own_files().await?;
+    store.check_files_match_database().await?;
     let Some(mail) = store.mail_by_exchange(exchange).await? else {
         let received = store.received(exchange).await?;
         ensure!(
@@ -76,7 +76,7 @@ pub async fn erase(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
 /// Deletes what is left of an erased mail's content, and issues the certificate that states the erasure.
 pub(crate) async fn complete(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
     let store = &gateway.store;
-    store.expect_own_files().await?;
+    store.check_files_match_database().await?;
     if let Some(mail) = store.mail_by_exchange(exchange).await? {
         store.discard_copies_of(exchange).await?;
         store.archive(&mail, gateway.config.retention_in_force(Setting::KeepReferences) > 0).await?;

@@ -35,7 +35,7 @@ pub(crate) async fn store_inbound(
     if store.delivery_by_exchange(exchange).await?.is_none() {
         // Fail while the file store is not this database's, as with an empty mount point.
         if gateway.health.has_wrong_file_store.load(Ordering::Relaxed) {
-            store.expect_own_files().await?;
+            store.check_files_match_database().await?;
         }
         let sealed_part = spawn_blocking(move || SpooledBuffer::of(sealed.part()?)).await??;
         store.files().put(&sealed_file(exchange), sealed_part).await?;

@@ -93,12 +93,12 @@ impl KeyGenerationPlan {
     }
 
     /// Returns the key of `signer_id` if it may start an attempt: an operator's, or a member's if there are no
-    /// operators. In a resharing, those of the old view apply, and any other signer is rejected as `Beginner`.
+    /// operators. In a resharing, those of the old view apply, and any other signer is rejected as `UnauthorizedStarter`.
     pub(super) fn initiator_key(&self, signer_id: KeyId) -> Result<VerifyingKey, MessageRejection> {
         if let Some(old) = &self.old_key {
             let (signers, _) = upgrade::signers(&old.view);
             let signer = signers.into_iter().find(|key| crate::crypto::cert_chain::key_id(key) == signer_id);
-            return signer.ok_or(MessageRejection::Beginner { found: signer_id });
+            return signer.ok_or(MessageRejection::UnauthorizedStarter { found: signer_id });
         }
         let operators = self.proposal.draft().operators.len();
         let key = match operators {

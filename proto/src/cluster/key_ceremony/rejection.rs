@@ -94,7 +94,7 @@ pub enum MessageRejection {
         "key {found} may not start the resharing of the cluster's key: only the cluster's operators may, or its \
          members if it has no operators"
     )]
-    Beginner {
+    UnauthorizedStarter {
         /// Who signed.
         found: KeyId,
     },

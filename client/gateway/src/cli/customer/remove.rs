@@ -137,7 +137,7 @@ impl Remove {
             identity.and_then(|identity| Some(identity.chain().ok()?.not_after().to_string()));
         if !is_preview {
             // Fail if the file store does not belong to this database.
-            gateway.store.expect_own_files().await?;
+            gateway.store.check_files_match_database().await?;
             let action = Action::new("customer remove", address).option("--former", self.account.former);
             action.flag("--force", self.force).flag("--yes", true).record(store.database()).await?;
             gateway.store.files().remove_all(&orphaned_files).await?;

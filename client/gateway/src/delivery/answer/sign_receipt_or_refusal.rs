@@ -197,7 +197,7 @@ async fn schedule_verdict_check(
     delivery: &MailForPickup,
     result: AcceptOrDeclineResult,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
-    agent.gateway.store.hurry_exchange(&delivery.exchange).await?;
+    agent.gateway.store.poll_exchange_now(&delivery.exchange).await?;
     Ok(result)
 }
 

@@ -259,7 +259,7 @@ pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow
 /// Replaces a mail's stored certificates by ones with its current timeline. If that fails, the old ones stay.
 pub(crate) async fn reissue(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
     let Some(inputs) = load_proofs_without_key(gateway, mail).await? else { return Ok(()) };
-    gateway.store.expect_own_files().await?;
+    gateway.store.check_files_match_database().await?;
     if !mail.is_archived {
         Box::pin(write_full_certificate(gateway, mail)).await?;
     }

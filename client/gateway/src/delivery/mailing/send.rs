@@ -99,7 +99,7 @@ pub(crate) async fn hold_invitation(gateway: &Gateway, mail: &Mail) -> anyhow::R
     if hold_deadline <= now
         && gateway.store.send_uncertainty(mail).await? != Some(SendUncertainty::RestoredFromBackup)
     {
-        gateway.store.hurry(&Task::Withdraw { mail: mail.id.clone() }).await?;
+        gateway.store.make_due_now(&Task::Withdraw { mail: mail.id.clone() }).await?;
     }
     Ok(TaskOutcome::Again(now.plus(HOLD_POLL_INTERVAL).min(if now < hold_deadline {
         hold_deadline
@@ -202,7 +202,7 @@ async fn compose_row(
     for file in row.content.files.iter().chain(&letter.files) {
         let Some(content) = store.files().read_usable(&draft_file_name(&file.id)).await? else {
             // The file is not lost if its volume is only unmounted.
-            store.expect_own_files().await?;
+            store.check_files_match_database().await?;
             return Ok(Err(UnsentReason::FileLost));
         };
         files.push((file.name.clone(), content));

@@ -166,7 +166,7 @@ async fn handle_missed_deadline(
         }
         return Ok(());
     }
-    Ok(store.hurry_exchange(&mail.exchange).await?)
+    Ok(store.poll_exchange_now(&mail.exchange).await?)
 }
 
 /// Sends the invitation again on request: as a link if possible, since a filter may have dropped the first one.
@@ -238,7 +238,7 @@ async fn handle_smtp_rejection(
     match uncertainty {
         Some(uncertainty) => {
             store.record_uncertainty(mail, uncertainty).await?;
-            store.hurry_exchange(&mail.exchange).await?;
+            store.poll_exchange_now(&mail.exchange).await?;
         }
         None if is_final => return give_up(gateway, mail, cause, reason).await,
         None => {}

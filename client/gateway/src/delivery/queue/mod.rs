@@ -107,7 +107,7 @@ impl RunningTasks {
         Capacity { bulk_mails, ..free_workers.min(LEASE_BATCH_SIZE).into() }
     }
 
-    /// Starts the task unless an earlier try of it is running. A task that was made due again (`Store::hurry`) has its
+    /// Starts the task unless an earlier try of it is running. A task that was made due again (`Store::make_due_now`) has its
     /// tries reset, and so does start.
     fn start(&mut self, leased: &LeasedTask, spawn: impl FnOnce() -> AbortHandle) {
         if self.0.get(&leased.task).is_none_or(|(running_try, _)| leased.tries <= *running_try) {

@@ -97,7 +97,7 @@ pub(super) async fn is_decided_or_undecidable(gateway: &Gateway, mail: &Mail) ->
             verdict => verdict?.is_some(),
         };
     if is_final {
-        gateway.store.hurry_exchange(&mail.exchange).await?;
+        gateway.store.poll_exchange_now(&mail.exchange).await?;
     }
     Ok(is_final)
 }

@@ -51,5 +51,5 @@ pub(crate) async fn withdraw(store: &Store, mail: &Mail, notice: Option<&str>) -
     if let Some(reason) = notice {
         store.set_withdrawal_notice(&mail.id, &sanitized_line(reason, MAX_REASON_CHARS)).await?;
     }
-    store.hurry(&Task::Withdraw { mail: mail.id.clone() }).await
+    store.make_due_now(&Task::Withdraw { mail: mail.id.clone() }).await
 }

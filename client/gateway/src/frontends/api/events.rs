@@ -144,6 +144,6 @@ pub(super) async fn resend(
     }
     endpoints.schedule(&event, &id, record.created).await?;
     // Queues the task if necessary, and makes it due at once.
-    gateway.store.hurry(&task).await?;
+    gateway.store.make_due_now(&task).await?;
     Ok((StatusCode::ACCEPTED, Json(payload)))
 }

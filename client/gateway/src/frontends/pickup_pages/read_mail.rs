@@ -82,7 +82,7 @@ async fn record_display(context: &MailPageContext) -> crate::storage::store::Res
     if store.has_display_failed(exchange).await? {
         store.add_timeline_entry(exchange, TimelineEventKind::Displayed, "").await?;
         if let Some(mail) = &context.sent_mail {
-            store.hurry(&Task::reissue(&mail.id)).await?;
+            store.make_due_now(&Task::reissue(&mail.id)).await?;
         }
     }
     Ok(())

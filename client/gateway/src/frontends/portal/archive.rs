@@ -182,7 +182,7 @@ impl<'r> MailFiles<'r> {
                 return Ok(());
             }
             // Files on an unmounted network share must not be reported as deleted.
-            self.user.store().expect_own_files().await?;
+            self.user.store().check_files_match_database().await?;
         }
         self.add_remark("portal-zip-content-gone");
         Ok(())

@@ -176,7 +176,7 @@ impl Store {
         let wait_millis = (closed_at.millis() / 1000 * 1000 + 1000).saturating_sub(now.millis());
         tokio::time::sleep(std::time::Duration::from_millis(wait_millis)).await;
         // Leave the draft files to the cleanup if the file store is unmounted, or some may be the next owner's.
-        if at.is_none() && self.expect_own_files().await.is_ok() {
+        if at.is_none() && self.check_files_match_database().await.is_ok() {
             self.remove_draft_files_by("domain", domain).await?;
         }
         Ok(())

@@ -112,7 +112,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn hurry_exchange(&self, exchange: &str) -> sqlx::Result<()> {
+    pub async fn poll_exchange_now(&self, exchange: &str) -> sqlx::Result<()> {
         let exchange = exchange.to_owned();
         let now = fairpost::now();
         let change = self.database.transact(move |connection| {

@@ -36,7 +36,7 @@ impl Store {
         if is_new {
             self.files.put(&marker, Vec::new()).await?;
             // Check again: a marker that was written to an empty mount point must not be recorded in the database.
-            self.expect_own_files().await?;
+            self.check_files_match_database().await?;
         }
         let last_probe_at = self.last_probe_at().await?;
         let now = self.database.now().await?;
@@ -97,7 +97,7 @@ impl Store {
     /// # Errors
     ///
     /// When the files are not those of the database, or either can't be read.
-    pub async fn expect_own_files(&self) -> anyhow::Result<()> {
+    pub async fn check_files_match_database(&self) -> anyhow::Result<()> {
         Box::pin(self.resolve_marker()).await.map(drop)
     }
 

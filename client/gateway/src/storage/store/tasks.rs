@@ -68,7 +68,7 @@ impl Store {
         self.reschedule(leased, now.plus(LEASE), leased.tries, None).await
     }
 
-    /// Reschedules a task to run again, not before `at`. If it was [made due](Store::hurry) since it was leased, it
+    /// Reschedules a task to run again, not before `at`. If it was [made due](Store::make_due_now) since it was leased, it
     /// stays due at once, because what it read may have changed. Only consecutive failures count as tries. Polls for a
     /// verdict (`Follow`) are rescheduled in batches.
     ///
@@ -83,7 +83,7 @@ impl Store {
             .await
     }
 
-    /// Sets a task's due time and tries, unless another lease or [`Store::hurry`] has changed its tries since.
+    /// Sets a task's due time and tries, unless another lease or [`Store::make_due_now`] has changed its tries since.
     async fn reschedule(
         &self,
         leased: &LeasedTask,
@@ -134,7 +134,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn hurry(&self, task: &Task) -> sqlx::Result<()> {
+    pub async fn make_due_now(&self, task: &Task) -> sqlx::Result<()> {
         let query = format!(
             "INSERT INTO tasks (name, due, tries, awaited) VALUES ($1, $2, 0, 1) {}",
             on_conflict_prioritize()

@@ -342,7 +342,7 @@ fn a_resharing_begins_with_enough_old_members() {
     assert!(matches!(rejection, MessageRejection::TooFew { needed: 7, found: 5 }), "{rejection}");
     let all: Vec<u16> = (2..9).collect();
     let rejection = begin(&all, identity(6)).unwrap_err();
-    assert!(matches!(rejection, MessageRejection::Beginner { .. }), "{rejection}");
+    assert!(matches!(rejection, MessageRejection::UnauthorizedStarter { .. }), "{rejection}");
     begin(&all, operator()).unwrap();
 }
 
@@ -355,7 +355,7 @@ fn the_old_operators_let_a_resharing_begin() {
     let mut state = Resharing::new(&change, &old.trust).unwrap();
     let begin = state.begin(vec![0, 1, 2, 3]);
     let rejection = state.apply(&parse(&sign(begin.clone(), &identity(90)))).unwrap_err();
-    assert!(matches!(rejection, MessageRejection::Beginner { .. }), "{rejection}");
+    assert!(matches!(rejection, MessageRejection::UnauthorizedStarter { .. }), "{rejection}");
     state.apply(&parse(&sign(begin, &operator()))).unwrap();
 }
 

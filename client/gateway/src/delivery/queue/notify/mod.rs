@@ -71,12 +71,12 @@ async fn update_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<(
     require_proof(gateway, mail).await?;
     let store = &gateway.store;
     if store.has_outage_since(&mail.exchange, mail.decided.unwrap_or(mail.created)).await? {
-        if store.expect_own_files().await.is_ok() {
+        if store.check_files_match_database().await.is_ok() {
             return evidence::reissue(gateway, mail).await;
         }
         // The file store may be unmounted. Queue the reissue as a task, so that the notification does not wait for it.
         // `occasion` only distinguishes the names of such tasks.
-        store.hurry(&Task::Reissue { mail: mail.id.clone(), occasion: 0 }).await?;
+        store.make_due_now(&Task::Reissue { mail: mail.id.clone(), occasion: 0 }).await?;
     }
     evidence::store_certificates(gateway, mail).await
 }
@@ -188,7 +188,7 @@ async fn first_notification<'n>(
     }
     if gateway.config.opening_days_of(mail) == Some(0) {
         // The opening is deleted after this notification, so that waits for an unmounted file store.
-        store.expect_own_files().await?;
+        store.check_files_match_database().await?;
         notification.add_paragraph(if notification.has_content {
             "notify-opening-only-copy"
         } else {

@@ -97,7 +97,7 @@ pub(in crate::delivery::queue) async fn send_report(
         || matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !is_lost_notification;
     if is_reissued && let Err(error) = evidence::reissue(gateway, &mail).await {
         tracing::warn!(mail = mail.id, "cannot reissue the delivery certificate yet: {error:#}");
-        gateway.store.hurry(&Task::reissue(&mail.id)).await?;
+        gateway.store.make_due_now(&Task::reissue(&mail.id)).await?;
         is_reissued = false;
     }
     if mail.options.is_silent && !mailing::defer_report(gateway, &mail, &report).await? {

@@ -39,7 +39,7 @@ async fn delays_are_reported_once_and_at_most_hourly() {
     // One mail may have reached the relay, and one is being withdrawn.
     let (store, purpose) = (&gateway.store, Purpose::Invitation(Attempt::default()));
     store.record_relay_submission(&mails[0].id, &mails[0], purpose, Some(fairpost::now())).await.unwrap();
-    store.hurry(&Task::Withdraw { mail: mails[1].id.clone() }).await.unwrap();
+    store.make_due_now(&Task::Withdraw { mail: mails[1].id.clone() }).await.unwrap();
     assert!(report_after(58).await.is_empty());
     let notices = report_after(61).await;
     assert!(

@@ -50,7 +50,7 @@ impl QueueGateway {
     }
 
     pub(super) async fn run_now(&self, task: Task) {
-        self.gateway.store.hurry(&task).await.unwrap();
+        self.gateway.store.make_due_now(&task).await.unwrap();
         self.run_due().await;
     }
 
@@ -195,7 +195,7 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
         [Task::NotifyPosted { mail: mail.id.clone() }, Task::NotifyCertificate { mail: mail.id.clone() }];
     for task in tasks {
         assert!(queue.gateway.store.is_queued(&task).await);
-        queue.gateway.store.hurry(&task).await.unwrap();
+        queue.gateway.store.make_due_now(&task).await.unwrap();
     }
     queue.run_due().await;
     let later = queue.mails_for("anna@");

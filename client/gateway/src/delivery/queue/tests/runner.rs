@@ -14,7 +14,7 @@ fn backoff_grows_up_to_an_hour() {
 async fn a_running_task_keeps_its_lease() {
     let provider = Provider::new();
     let store = provider.gateway().await.store.clone();
-    store.hurry(&Task::Follow { mail: "1".to_owned() }).await.unwrap();
+    store.make_due_now(&Task::Follow { mail: "1".to_owned() }).await.unwrap();
     let later = fairpost::now().plus(LEASE);
     let leased = store.take_tasks(fairpost::now(), 9).await.unwrap();
     store.renew(&leased[0], later).await.unwrap();
@@ -30,7 +30,7 @@ async fn a_clock_step_repeats_no_running_task() {
     let (mut attempts, mut running) = (RunningTasks::default(), JoinSet::<()>::new());
     for (is_hurried, days, expected) in [(true, 0, 1), (false, 1, 1), (true, 2, 2)] {
         if is_hurried {
-            store.hurry(&task).await.unwrap();
+            store.make_due_now(&task).await.unwrap();
         }
         let now = fairpost::now().plus(Span::from_seconds(days * 86_400));
         let leased = store.take_tasks(now, 9).await.unwrap();
@@ -49,17 +49,17 @@ async fn a_task_hurried_while_running_runs_again() {
     let (provider, now) = (Provider::new(), fairpost::now());
     let store = provider.gateway().await.store.clone();
     let task = Task::Follow { mail: "1".to_owned() };
-    store.hurry(&task).await.unwrap();
+    store.make_due_now(&task).await.unwrap();
     let later = now.plus(MAX_BACKOFF);
     for (is_hurried, expected_count) in [(true, 1), (false, 0)] {
         let leased = store.take_tasks(fairpost::now(), 9).await.unwrap();
         if is_hurried {
-            store.hurry(&task).await.unwrap();
+            store.make_due_now(&task).await.unwrap();
         }
         store.put_back(&leased[0], later, false).await.unwrap();
         let again = store.take_tasks(fairpost::now(), 9).await.unwrap();
         assert_eq!(again.len(), expected_count);
-        store.hurry(&task).await.unwrap();
+        store.make_due_now(&task).await.unwrap();
     }
     // Only consecutive failures increase the backoff.
     for (is_failed, tries) in [(true, 1), (true, 2), (false, 3), (true, 1)] {

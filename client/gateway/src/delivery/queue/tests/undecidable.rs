@@ -60,7 +60,7 @@ async fn a_late_proof_outlasts_the_content() {
         let listed = store.database().undecidable_mails(Some(&mail.sender), 9).await.unwrap().len() as u64;
         let clusters = store.database().open_mails_by_cluster().await.unwrap().len() as u64;
         assert_eq!([data.open_mails, data.undecidable_mails, listed, clusters], [u64::from(is_kept); 4]);
-        store.expect_own_files().await.unwrap();
+        store.check_files_match_database().await.unwrap();
 
         queue.gateway.customers.replace(&mail.sender).await.unwrap();
         *queue.cluster.without_epoch.lock().unwrap() = 0;

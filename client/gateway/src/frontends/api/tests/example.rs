@@ -34,7 +34,7 @@ async fn fake_queue(gateway: Arc<Gateway>) {
                 Task::Withdraw { .. } => reached(Stage::Withdrawn),
                 Task::Call { stage, .. } => {
                     // As the pickup pages do. The first poll would take a minute.
-                    gateway.store.hurry_exchange(&mail.exchange).await.unwrap();
+                    gateway.store.poll_exchange_now(&mail.exchange).await.unwrap();
                     gateway.webhooks.deliver_event(&mail, *stage, fairpost::now()).await.unwrap()
                 }
                 _ => TaskOutcome::Done,

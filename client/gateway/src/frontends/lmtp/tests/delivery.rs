@@ -139,7 +139,7 @@ async fn large_files_are_never_attached() {
         [(mail.sealed_file(), invite, "/m/"), (mail.opening_file(), notify, "on its way")]
     {
         store.files().put(&file, vec![0; 18_200_000]).await.unwrap();
-        store.hurry(&task).await.unwrap();
+        store.make_due_now(&task).await.unwrap();
         assert!(stack.await_mail(words).await.files.is_empty());
     }
 }
@@ -152,7 +152,7 @@ async fn openings_are_mailed_up_to_the_smtp_limit() {
     stack.await_mail("message.opening").await;
     stack.await_task(notify.clone()).await;
     stack.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
-    stack.gateway.store.hurry(&notify).await.unwrap();
+    stack.gateway.store.make_due_now(&notify).await.unwrap();
     assert_eq!(stack.await_mail("message.opening").await.files, ["message.opening"]);
 }
 
@@ -171,7 +171,7 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
         stack.send_report(&invitation, &input("smart-host-refuses-bounce")).await;
         let retry = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number, is_link_only: false } };
         assert!(refusals() > before && stack.gateway.store.is_queued(&retry).await);
-        stack.gateway.store.hurry(&retry).await.unwrap();
+        stack.gateway.store.make_due_now(&retry).await.unwrap();
         invitation = stack.await_mail("/m/").await;
     }
     assert!(stack.get_mail(&mail).await["detail"].is_null() && invitation.files == ["message.fairpost"]);
@@ -204,7 +204,7 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
 async fn a_repeated_invitations_bounce_ends_nothing() {
     let mut stack = GatewayStack::new("").await;
     let (mail, _) = stack.invite(json!({})).await;
-    stack.gateway.store.hurry(&Task::Resend { mail: mail.id.clone() }).await.unwrap();
+    stack.gateway.store.make_due_now(&Task::Resend { mail: mail.id.clone() }).await.unwrap();
     let again = stack.await_mail("/m/").await;
     stack.send_report(&again, &input("bounce-misread-warning")).await;
     assert!(stack.get_mail(&mail).await["detail"].is_null());

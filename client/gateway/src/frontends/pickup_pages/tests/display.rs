@@ -106,7 +106,7 @@ async fn pictures_that_are_not_drawn_are_reported() {
         ],
     );
     let opened = PickupGateway::new().await.view(mail).await;
-    assert_eq!(opened.names(), ["Attachment 1.svg", "Attachment 4.txt", "Attachment 2.gif", "a.gif"]);
+    assert_eq!(opened.names(), ["Attachment 1.svg", "Attachment 2.gif", "a.gif", "Other version.txt"]);
     assert_eq!(opened.text().matches("src=\"data:image/gif").count(), 2);
     assert_eq!(opened.omissions(), [page_text("remote-pictures"), page_text("pictures")]);
 }

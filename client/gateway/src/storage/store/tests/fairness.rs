@@ -70,8 +70,8 @@ async fn check_turns(database: &str, sizes: [u32; 2]) {
     let mail = || utility.id.clone();
     let notice = Task::Notify { mail: mail(), stage: Stage::Accepted };
     store.add_task_at(notice.clone(), now()).await.unwrap();
-    store.hurry_exchange(&utility.exchange).await.unwrap();
-    store.hurry(&Task::Withdraw { mail: mail() }).await.unwrap();
+    store.poll_exchange_now(&utility.exchange).await.unwrap();
+    store.make_due_now(&Task::Withdraw { mail: mail() }).await.unwrap();
     let awaited =
         HashSet::from([notice.clone(), Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]);
     let spare = Capacity { total: 8, bulk_mails: 0, background: 0 };

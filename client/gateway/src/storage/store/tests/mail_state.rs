@@ -53,7 +53,7 @@ async fn task_names_agree_with_their_sql() {
     let id = gateway.send_to_ben("Lease").await.id;
     let attempt = Attempt { number: 12, is_link_only: true };
     let retry = Task::Retry { mail: id.clone(), attempt };
-    gateway.store.hurry(&retry).await.unwrap();
+    gateway.store.make_due_now(&retry).await.unwrap();
     for (query, expected) in [
         (DELIVER.mails_sql(), id.clone()),
         (RETRY.mails_sql(), id.clone()),

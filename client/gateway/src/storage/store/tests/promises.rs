@@ -182,7 +182,7 @@ async fn nobody_takes_a_task_twice(gateways: &Gateways) {
     assert_eq!(again.len(), ids.len(), "expired leases are granted again");
     assert!(again.iter().all(|leased| leased.tries == 2));
 
-    gateways.one.hurry(&deliver("task0")).await.unwrap();
+    gateways.one.make_due_now(&deliver("task0")).await.unwrap();
     assert_eq!(gateways.lease_due(fairpost::now()).await, ["deliver:task0"]);
 }
 
@@ -191,9 +191,9 @@ async fn mails_go_before_notices(gateways: &Gateways) {
     let earlier = Timestamp::from_seconds(fairpost::now().seconds() - 60).unwrap();
     for number in 0..8 {
         let notify = Task::Notify { mail: format!("{number}"), stage: Stage::Sent };
-        gateways.one.hurry(&notify).await.unwrap();
+        gateways.one.make_due_now(&notify).await.unwrap();
         gateways.one.put_back(&LeasedTask { task: notify, tries: 0 }, earlier, false).await.unwrap();
-        gateways.one.hurry(&deliver(&format!("{number}"))).await.unwrap();
+        gateways.one.make_due_now(&deliver(&format!("{number}"))).await.unwrap();
     }
     let mut mails = Vec::new();
     for _ in 0..4 {
