@@ -135,15 +135,6 @@ pub use sealed_mail::SealedMail;
 #[doc(no_inline)]
 pub use trust::Trust;
 
-// The released names, which programs may use.
-#[cfg(feature = "pdf")]
-#[doc(hidden)]
-#[doc(no_inline)]
-pub use self::delivery_certificate as certificate;
-#[doc(hidden)]
-#[doc(no_inline)]
-pub use self::{file_import as saved, public_key_file as card};
-
 /// The current time, from the system clock.
 pub fn now() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

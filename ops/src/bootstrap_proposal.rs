@@ -275,7 +275,7 @@ fn read_small_file(path: &Path) -> Result<Vec<u8>, Error> {
 
 #[cfg(test)]
 mod tests {
-    use fairpost::ca;
+    use fairpost::ca::Ca;
 
     use super::*;
     use crate::operator;
@@ -286,7 +286,7 @@ mod tests {
         let mut both = String::new();
         for name in ["One", "Other"] {
             let folder = folder.path().join(name);
-            ca::init(&folder, name, operator::now()).unwrap();
+            Ca::new(&folder).init(name, &[], operator::now()).unwrap();
             both.push_str(&fs::read_to_string(folder.join("ca.crt")).unwrap());
         }
         let path = folder.path().join("both.crt");

@@ -28,16 +28,3 @@ pub use self::crypto::{
 pub use self::encoding::{armor, cbor, feature_level, ids, quorum};
 pub use self::mail::{delivery_terms, evidence, public_key_file, request, sealed_mail_header};
 pub use self::proofs::{evidence_log, proof, proof_of_posting, verify};
-
-// The released names, which programs may use.
-#[doc(hidden)]
-#[doc(no_inline)]
-pub use self::{
-    bootstrap_proposal as proposal, cert_chain as chain, cluster_config as view, config_change as change,
-    delivery_terms as terms, election_vote as grant, evidence_log_leaf as leaf, feature_level as level,
-    key_ceremony as ceremony, key_encryption as lock, key_share_escrow as escrow,
-    leader_suspicion as suspicion, leader_transfer as transfer, log_entry as entry, mail_sealing as sealed,
-    proof_of_posting as posting, proposal_approval as approval, public_key_file as card,
-    sealed_mail_header as letter, server_identity_file as node_card, threshold_signing as threshold,
-    tls_key_binding as binding, voting_round as round,
-};

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use fairpost::{Card, Identity, Span, Timestamp, seal, trust};
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::mail_sealing::{self, Access, Salt, Sealing};
+use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
 use fairpost_proto::sealed_mail_header;
 
 fn main() -> anyhow::Result<()> {
@@ -23,9 +23,11 @@ fn main() -> anyhow::Result<()> {
     seal("future.fairpost", 86_400, 3600)?;
 
     let honest = seal("fraud.fairpost", 0, 86_400)?;
-    let access = Access::Cmp2 { recipient: card.sealing_key(), sender: sender.sealing_key().public() };
+    let access =
+        DecryptionPolicy::Cmp2 { recipient: card.sealing_key(), sender: sender.sealing_key().public() };
     let (cluster, key, exchange) = (trust.cluster(), trust.public_key(), honest.exchange);
-    let (sealing, salt) = (Sealing { cluster, key, exchange, access }, Salt::from_bytes([0; Salt::SIZE]));
+    let (sealing, salt) =
+        (SealParameters { cluster, key, exchange, access }, Salt::from_bytes([0; Salt::SIZE]));
     let (mut header, mut body) = (Vec::new(), Vec::new());
     let sealed_body = mail_sealing::seal(&sealing, &salt, &b"something else"[..], &mut body)?;
     let nro = sender.sign(Nro { terms: honest.terms, sealed: sealed_body.digest })?;

@@ -16,7 +16,8 @@ use std::thread;
 
 use anyhow::{Context as _, ensure};
 use ed25519_dalek::SigningKey;
-use fairpost::{ca, identity::Identity};
+use fairpost::ca::{Ca, Role};
+use fairpost::identity::Identity;
 use fairpost_node::config::Config;
 use fairpost_node::consensus::LogStore;
 use fairpost_node::host::clock;
@@ -183,7 +184,7 @@ fn create_users(ca: &Path, options: FillOptions) -> anyhow::Result<Vec<Identity>
     let person = |number: usize| {
         let address = Address::parse(&format!("person-{number:05}@example.org"))?;
         let mut identity = Identity::generate(address.clone());
-        let certificate = ca::issue_for_key(ca, &address, &identity.verifying_key(), 365, now)?;
+        let certificate = Ca::new(ca).issue(&address, &identity.verifying_key(), Role::User, 365, now)?;
         identity.install(&certificate, now)?;
         anyhow::Ok(identity)
     };

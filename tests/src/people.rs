@@ -4,7 +4,7 @@ use std::io::{Cursor, Read as _};
 use std::path::Path;
 
 use anyhow::bail;
-use fairpost::ca;
+use fairpost::ca::Ca;
 use fairpost::client::{Client, ContentDisclosure, OpenOutcome};
 use fairpost::identity::Identity;
 use fairpost::public_key_file::Card;
@@ -58,7 +58,7 @@ pub struct FraudulentMail {
 pub fn certified_identity(ca: &Path, address: &str, days: u32, at: Timestamp) -> anyhow::Result<Identity> {
     let address = Address::parse(address)?;
     let mut identity = Identity::generate(address.clone());
-    let certificate = ca::issue(ca, &address, &identity.request_csr()?, days, at)?;
+    let certificate = Ca::new(ca).issue_for_request(&address, &identity.request_csr()?, days, at)?;
     identity.install(&certificate, at)?;
     Ok(identity)
 }
@@ -113,7 +113,7 @@ impl Parties {
         change: impl FnOnce(&mut UncheckedTerms),
     ) -> anyhow::Result<(Identity, Signed<Nro>)> {
         let (folder, now) = (tempfile::tempdir()?, fairpost::now());
-        ca::init(folder.path(), "Nobody's CA", now)?;
+        Ca::new(folder.path()).init("Nobody's CA", &[], now)?;
         let invented = certified_identity(folder.path(), self.recipient.address().as_str(), 365, now)?;
         let mut fields = self.terms(cluster, Protocol::Cmp2, Digest::of(b"nothing"));
         fields.recipient.key = Some(invented.key_id());

@@ -19,11 +19,12 @@ use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::threshold_signing::{KeyShare, Message, Token};
 
+use crate::config::Config;
 use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
+use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, TaskOutcome};
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::Store;
-use crate::{Config, Gateway};
 
 pub(crate) const PNG: &[u8] = include_bytes!("admin/demo/logo.png");
 
@@ -112,7 +113,7 @@ impl Provider {
         let domains: Vec<_> = domains.iter().map(ToString::to_string).collect();
         let anchors = cas.iter().map(|(directory, name)| {
             let certificate =
-                ca::init_for_domains(&folder.path().join(directory), name, &domains, fairpost::now());
+                ca::Ca::new(&folder.path().join(directory)).init(name, &domains, fairpost::now());
             Anchor::parse(certificate.unwrap()).unwrap()
         });
         let (trust, shares) = offline(anchors.collect(), parameters);

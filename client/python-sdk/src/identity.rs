@@ -4,6 +4,7 @@ use std::io::Read as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use fairpost::ca::{Ca, Role};
 use fairpost::certificates::{self, CertificateBundle};
 use fairpost::{Card, address, armor, ca};
 use pyo3::prelude::*;
@@ -27,7 +28,7 @@ impl Identity {
             if let Some(directory) = ca {
                 let issuer = InputSource::Path(directory.join(ca::CERTIFICATE));
                 let (mut bundle, key, now) = (bundle([issuer])?, identity.verifying_key(), fairpost::now());
-                let issued = ca::issue_for_key(&directory, identity.address(), &key, DAYS, now)?;
+                let issued = Ca::new(&directory).issue(identity.address(), &key, Role::User, DAYS, now)?;
                 bundle.extend(CertificateBundle::read(issued.as_bytes())?);
                 identity.certify(&bundle, None, now)?;
             }

@@ -98,10 +98,6 @@ use nodes::NodeList;
 use response::CheckedResponse;
 use response_quorum::ResponseTally;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{ContentDisclosure as Disclosure, FailureKind as Fault, OpenOutcome as Opening};
-
 /// The cap on the durations in [`Options`], so that adding them to a time can't overflow.
 const MAX_DURATION: Duration = Duration::from_secs(365 * 86_400);
 

@@ -159,7 +159,6 @@ impl Server {
                     Some(refused @ ConnectError::Refused { .. }) => bail!("{}: {refused}", self.name),
                     // It is not listening yet, or has bound its port and is still opening its databases.
                     _ => tracing::debug!(
-                        target: "fairpost::local_cluster",
                         node = self.name, %status, "health check failed"
                     ),
                 },

@@ -26,10 +26,6 @@ use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::{NamedTempFile, TempPath};
 use zeroize::Zeroizing;
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::OutputPath as Destination;
-
 const PROC_SELF_FD: &str = "/proc/self/fd";
 
 /// Why a file can't be read or written.

@@ -82,7 +82,7 @@ impl Authentication {
         Self { name: (!name.is_empty()).then_some(name), ..self }
     }
 
-    /// OID and value of each attribute, for a CA other than [`crate::ca::issue_authenticated`].
+    /// OID and value of each attribute, for a CA other than [`Ca`](crate::ca::Ca).
     pub fn subject_attributes(&self) -> Vec<(&'static [u64], String)> {
         let method = (DESCRIPTION_OID, format!("{METHOD_PREFIX}{}", self.method.code()));
         std::iter::once(method).chain(self.name.clone().map(|name| (NAME_OID, name))).collect()

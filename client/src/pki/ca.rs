@@ -117,69 +117,6 @@ pub enum Error {
     Anchor(cert_chain::Error),
 }
 
-/// Creates a CA in `folder`, creating the directory if necessary. Returns the CA's certificate in DER. An existing CA
-/// is left unchanged and causes an error, even if its key is stored elsewhere.
-pub fn init(folder: &Path, name: &str, now: Timestamp) -> Result<Vec<u8>, Error> {
-    init_for_domains(folder, name, &[], now)
-}
-
-/// Like [`init`], with name constraints (RFC 5280 §4.2.1.10): servers and verifiers trust its certificates only for
-/// addresses at these domains. A leading dot matches all subdomains. An empty list means no constraints.
-pub fn init_for_domains(
-    folder: &Path,
-    name: &str,
-    domains: &[String],
-    now: Timestamp,
-) -> Result<Vec<u8>, Error> {
-    Ca { folder, hsm: None }.init(name, domains, now)
-}
-
-/// Issues a certificate for `address` from a certificate request in PEM. Returns it in PEM.
-///
-/// The request must be signed, for an Ed25519 key, and name no other address; everything else in it is ignored.
-pub fn issue(
-    folder: &Path,
-    address: &Address,
-    request: &str,
-    days: u32,
-    now: Timestamp,
-) -> Result<String, Error> {
-    let request = CertificateSigningRequestParams::from_pem(request).map_err(Error::Request)?;
-    if request.public_key.algorithm() != &PKCS_ED25519 {
-        return Err(Error::Algorithm);
-    }
-    let found: Vec<String> = request.params.subject_alt_names.iter().map(format_alt_name).collect();
-    if found.iter().any(|name| name != address.as_str()) {
-        return Err(Error::Address { expected: address.clone(), found });
-    }
-    let bytes = request.public_key.der_bytes().try_into().map_err(|_| Error::Algorithm)?;
-    let key = Ed25519PublicKey::from_bytes(bytes).map_err(Error::WeakKey)?;
-    issue_for_key(folder, address, key.as_dalek(), days, now)
-}
-
-/// Issues a certificate for `address` and `key`, whose owner the caller has authenticated. Returns it in PEM.
-pub fn issue_for_key(
-    folder: &Path,
-    address: &Address,
-    key: &VerifyingKey,
-    days: u32,
-    now: Timestamp,
-) -> Result<String, Error> {
-    Ca { folder, hsm: None }.issue(address, key, Role::User, days, now)
-}
-
-/// Like [`issue_for_key`], and records in the certificate's subject how the owner was authenticated.
-pub fn issue_authenticated(
-    folder: &Path,
-    address: &Address,
-    key: &VerifyingKey,
-    authentication: &Authentication,
-    days: u32,
-    now: Timestamp,
-) -> Result<String, Error> {
-    Ca { folder, hsm: None }.issue(address, key, Role::Recipient(authentication, None), days, now)
-}
-
 /// Whom a certificate is for.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -195,14 +132,27 @@ pub enum Role<'r> {
 /// A CA whose key is in its directory or in an HSM.
 #[derive(Clone, Copy)]
 pub struct Ca<'c> {
-    /// The directory with [`CERTIFICATE`].
-    pub folder: &'c Path,
-    /// Replaces the file [`KEY`]. Failures of the HSM are reported as [`Error::Io`].
-    pub hsm: Option<&'c Pkcs11Key>,
+    folder: &'c Path,
+    hsm: Option<&'c Pkcs11Key>,
 }
 
-impl Ca<'_> {
-    /// Like [`init_for_domains`]. An HSM generates a P-256 key that can't be extracted.
+impl<'c> Ca<'c> {
+    /// The CA in the directory `folder`.
+    pub const fn new(folder: &'c Path) -> Self {
+        Self { folder, hsm: None }
+    }
+
+    /// Uses this key instead of the file [`KEY`]. [`Ca::init`] then has the HSM generate a P-256 key that can't be
+    /// extracted. Failures of the HSM are reported as [`Error::Io`].
+    pub const fn with_hsm(self, hsm: Option<&'c Pkcs11Key>) -> Self {
+        Self { hsm, ..self }
+    }
+
+    /// Creates the CA, and its directory if necessary. Returns the CA's certificate in DER. An existing CA is left
+    /// unchanged and causes an error, even if its key is stored elsewhere.
+    ///
+    /// `domains` become name constraints (RFC 5280 §4.2.1.10): servers and verifiers trust its certificates only for
+    /// addresses at these domains. A leading dot matches all subdomains. An empty list means no constraints.
     pub fn init(&self, name: &str, domains: &[String], now: Timestamp) -> Result<Vec<u8>, Error> {
         self.init_for_operator(None, name, domains, now)
     }
@@ -285,6 +235,29 @@ impl Ca<'_> {
             return Err(self.hsm_error(io::Error::other("the key in the HSM does not match ca.crt")));
         }
         Ok(certificate.pem())
+    }
+
+    /// Issues a user's certificate for `address` from a certificate request in PEM. Returns it in PEM.
+    ///
+    /// The request must be signed, for an Ed25519 key, and name no other address; everything else in it is ignored.
+    pub fn issue_for_request(
+        &self,
+        address: &Address,
+        request: &str,
+        days: u32,
+        now: Timestamp,
+    ) -> Result<String, Error> {
+        let request = CertificateSigningRequestParams::from_pem(request).map_err(Error::Request)?;
+        if request.public_key.algorithm() != &PKCS_ED25519 {
+            return Err(Error::Algorithm);
+        }
+        let found: Vec<String> = request.params.subject_alt_names.iter().map(format_alt_name).collect();
+        if found.iter().any(|name| name != address.as_str()) {
+            return Err(Error::Address { expected: address.clone(), found });
+        }
+        let bytes = request.public_key.der_bytes().try_into().map_err(|_| Error::Algorithm)?;
+        let key = Ed25519PublicKey::from_bytes(bytes).map_err(Error::WeakKey)?;
+        self.issue(address, key.as_dalek(), Role::User, days, now)
     }
 
     /// Reads the CA's own certificate.
@@ -398,7 +371,7 @@ mod tests {
 
     fn init_ca() -> (tempfile::TempDir, Anchor, Timestamp) {
         let (folder, now) = (tempfile::tempdir().unwrap(), crate::now());
-        let anchor = Anchor::parse(init(folder.path(), "Test CA", now).unwrap()).unwrap();
+        let anchor = Anchor::parse(Ca::new(folder.path()).init("Test CA", &[], now).unwrap()).unwrap();
         (folder, anchor, now)
     }
 
@@ -407,7 +380,8 @@ mod tests {
         let (folder, anchor, now) = init_ca();
         let alice = Identity::generate(address("alice@example.org"));
         let request = alice.request_csr().unwrap();
-        let certificate = issue(folder.path(), alice.address(), &request, 30, now).unwrap();
+        let certificate =
+            Ca::new(folder.path()).issue_for_request(alice.address(), &request, 30, now).unwrap();
         let chain = parse_chain(&certificate).unwrap();
         assert_eq!(chain.leaf_key().key_id(), alice.key_id());
         let anchors = [anchor];
@@ -425,7 +399,7 @@ mod tests {
         let (folder, now) = (tempfile::tempdir().unwrap(), crate::now());
         let domains = ["example.org", ".example.net"].map(str::to_owned);
         let anchors =
-            [Anchor::parse(init_for_domains(folder.path(), "Bound CA", &domains, now).unwrap()).unwrap()];
+            [Anchor::parse(Ca::new(folder.path()).init("Bound CA", &domains, now).unwrap()).unwrap()];
         let key = SigningKey::generate(&mut OsRng).verifying_key();
         for (text, is_valid) in [
             ("anna@example.org", true),
@@ -435,7 +409,8 @@ mod tests {
             ("anna@example.com", false),
         ] {
             let chain =
-                parse_chain(&issue_for_key(folder.path(), &address(text), &key, 1, now).unwrap()).unwrap();
+                parse_chain(&Ca::new(folder.path()).issue(&address(text), &key, Role::User, 1, now).unwrap())
+                    .unwrap();
             assert_eq!(chain.verify(&anchors, text, now).is_ok(), is_valid, "{text}");
         }
     }
@@ -444,7 +419,8 @@ mod tests {
     fn a_request_for_another_address_is_refused() {
         let (folder, _, now) = init_ca();
         let request = Identity::generate(address("alice@example.org")).request_csr().unwrap();
-        let refused = issue(folder.path(), &address("bob@example.org"), &request, 30, now);
+        let refused =
+            Ca::new(folder.path()).issue_for_request(&address("bob@example.org"), &request, 30, now);
         assert!(matches!(refused, Err(Error::Address { found, .. }) if found == ["alice@example.org"]));
     }
 
@@ -457,7 +433,10 @@ mod tests {
         let mut der = blocks[0].bytes.to_vec();
         *der.last_mut().unwrap() ^= 1;
         let forged = crate::armor::encode(&blocks[0].label, &der);
-        assert!(matches!(issue(folder.path(), &alice, &forged, 30, now), Err(Error::Request(_))));
+        assert!(matches!(
+            Ca::new(folder.path()).issue_for_request(&alice, &forged, 30, now),
+            Err(Error::Request(_))
+        ));
     }
 
     #[test]
@@ -465,7 +444,8 @@ mod tests {
         let (folder, _, now) = init_ca();
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let request = CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
-        let refused = issue(folder.path(), &address("alice@example.org"), &request, 30, now);
+        let refused =
+            Ca::new(folder.path()).issue_for_request(&address("alice@example.org"), &request, 30, now);
         assert!(matches!(refused, Err(Error::Algorithm)));
     }
 
@@ -473,11 +453,18 @@ mod tests {
     fn nothing_outlives_the_ca_and_a_second_ca_does_not_replace_the_first() {
         let (folder, anchor, now) = init_ca();
         let key = SigningKey::generate(&mut OsRng).verifying_key();
-        let result =
-            issue_for_key(folder.path(), &address("alice@example.org"), &key, CA_VALIDITY_DAYS + 1, now);
+        let result = Ca::new(folder.path()).issue(
+            &address("alice@example.org"),
+            &key,
+            Role::User,
+            CA_VALIDITY_DAYS + 1,
+            now,
+        );
         assert!(matches!(result, Err(Error::Days { not_after, .. }) if not_after == anchor.not_after()));
-        assert!(matches!(init(folder.path(), "Test CA", now), Err(Error::Exists { .. })));
-        assert!(issue_for_key(folder.path(), &address("alice@example.org"), &key, 1, now).is_ok());
+        assert!(matches!(Ca::new(folder.path()).init("Test CA", &[], now), Err(Error::Exists { .. })));
+        assert!(
+            Ca::new(folder.path()).issue(&address("alice@example.org"), &key, Role::User, 1, now).is_ok()
+        );
     }
 
     #[test]
@@ -486,7 +473,7 @@ mod tests {
         let (certificate, key) = (folder.path().join(CERTIFICATE), folder.path().join(KEY));
         let before = fs::read(&certificate).unwrap();
         fs::remove_file(&key).unwrap();
-        let refused = init(folder.path(), "Another CA", now);
+        let refused = Ca::new(folder.path()).init("Another CA", &[], now);
         assert!(matches!(refused, Err(Error::Exists { path }) if path == certificate));
         assert_eq!((fs::read(&certificate).unwrap(), key.exists()), (before, false));
     }

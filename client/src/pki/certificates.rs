@@ -22,10 +22,6 @@ pub use summary::CertificateSummary;
 use crate::files::pem;
 use crate::messages::file_import;
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::UnexpectedContent as Content;
-
 /// The maximum file size, in bytes.
 pub const MAX_BYTES: usize = 4 * 1024 * 1024;
 
@@ -110,7 +106,7 @@ impl CertificateBundle {
     }
 }
 
-/// Reads a file's only certificate request (PKCS #10). Returns it in PEM, for [`ca::issue`](crate::ca::issue).
+/// Reads a file's only certificate request (PKCS #10). Returns it in PEM.
 ///
 /// # Errors
 ///

@@ -47,13 +47,6 @@ use crate::messages::file_import::secret::{self, Secret};
 use crate::pki::certificates::{self, CertificateBundle};
 use crate::pki::x509;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{
-    CertificateSummary as Summary, InstallResult as Certified, Validity as Standing,
-    ValidityProblem as Problem,
-};
-
 /// The label of the sealing key.
 const SEALING_KEY_LABEL: &str = "FAIRPOST SEALING KEY";
 /// How the file begins.
@@ -371,8 +364,10 @@ mod tests {
 
     fn issue_certificate(subject: &Identity) -> String {
         let (folder, now) = (tempfile::tempdir().unwrap(), crate::now());
-        ca::init(folder.path(), "Test CA", now).unwrap();
-        ca::issue_for_key(folder.path(), subject.address(), &subject.verifying_key(), 30, now).unwrap()
+        ca::Ca::new(folder.path()).init("Test CA", &[], now).unwrap();
+        ca::Ca::new(folder.path())
+            .issue(subject.address(), &subject.verifying_key(), ca::Role::User, 30, now)
+            .unwrap()
     }
 
     #[test]
@@ -413,9 +408,10 @@ mod tests {
             matches!(refused, Err(Error::ForeignKey { expected: e, found: f }) if (e, f) == (expected, found))
         );
         let (folder, now) = (tempfile::tempdir().unwrap(), crate::now());
-        ca::init(folder.path(), "Test CA", now).unwrap();
-        let for_bob =
-            ca::issue_for_key(folder.path(), bob.address(), &alice.verifying_key(), 30, now).unwrap();
+        ca::Ca::new(folder.path()).init("Test CA", &[], now).unwrap();
+        let for_bob = ca::Ca::new(folder.path())
+            .issue(bob.address(), &alice.verifying_key(), ca::Role::User, 30, now)
+            .unwrap();
         assert!(matches!(alice.install(&for_bob, now), Err(Error::Unsuitable { .. })));
         assert!(matches!(alice.card(now), Err(Error::NoCertificate(_))));
     }

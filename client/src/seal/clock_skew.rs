@@ -26,10 +26,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::client::{Client, MAX_VIEW_AGE, Options};
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::ClockSkew as Clock;
-
 /// The allowance for network latency: a smaller offset is ignored.
 const LATENCY_ALLOWANCE: Span = Span::from_seconds(2);
 

@@ -30,10 +30,6 @@ use mail_builder::headers::text::Text;
 
 use crate::messages::mail::{self, CoverMail};
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::CoverText as Wording;
-
 /// A custom text for the cover mail, which replaces the English text of [`mail::pack()`].
 ///
 /// The placeholders `{from}`, `{to}`, `{expires}` and `{exchange}` are replaced everywhere with the values in the

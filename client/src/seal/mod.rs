@@ -31,10 +31,6 @@ use crate::files::spool::{self, Spool};
 use crate::pki::identity::{self, Identity};
 use crate::pki::public_key_file::{self, Card};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{clock_skew as clock, cover_text as wording};
-
 /// Why a mail was not sealed. The sender is not bound by anything yet.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

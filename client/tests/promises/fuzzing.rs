@@ -4,8 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use fairpost::ca::Ca;
 use fairpost::mail::{self, CoverMail, MAGIC};
-use fairpost::{Card, Identity, SealedMail, ca, trust};
+use fairpost::{Card, Identity, SealedMail, trust};
 use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_hostile::{Target, run};
 use fairpost_proto::delivery_terms::Address;
@@ -126,8 +127,9 @@ fn the_parsers_of_users_files_survive_fuzzing() {
     let ca_folder = folder.join("ca");
     let carol = Identity::generate(Address::parse("carol@example.org").unwrap());
     let address = carol.address().clone();
-    let issue =
-        move |bytes: &[u8]| ca::issue(&ca_folder, &address, &text(bytes), 30, fairpost::now()).map(drop);
+    let issue = move |bytes: &[u8]| {
+        Ca::new(&ca_folder).issue_for_request(&address, &text(bytes), 30, fairpost::now()).map(drop)
+    };
     let identity = fs::read(folder.join("sender.id")).unwrap();
     let start = identity.windows(27).position(|window| window == b"-----BEGIN CERTIFICATE-----").unwrap();
     run(vec![

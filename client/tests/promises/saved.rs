@@ -8,8 +8,9 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fairpost::ca::{Ca, Role};
 use fairpost::sealed_mail::SealedMail;
-use fairpost::{Card, ca, file_import, mail, trust};
+use fairpost::{Card, file_import, mail, trust};
 use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::Claim;
@@ -259,10 +260,10 @@ fn commands_accept_a_saved_mail_in_place_of_its_attachment() {
     dir.expect(0, line);
 
     let world = &dir.world;
-    let certificate = ca::issue_for_key(
-        &dir.folder.join("ca"),
+    let certificate = Ca::new(&dir.folder.join("ca")).issue(
         world.sender.address(),
         &world.sender.verifying_key(),
+        Role::User,
         30,
         fairpost::now(),
     );

@@ -62,9 +62,10 @@ impl SkewedCluster {
     fn new(offset_millis: [i64; 4]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let yesterday = Timestamp::from_seconds(fairpost::now().seconds() - 86_400).unwrap();
-        let anchor =
-            Anchor::parse(fairpost::ca::init(&folder.path().join("ca"), "Test CA", yesterday).unwrap())
-                .unwrap();
+        let anchor = Anchor::parse(
+            fairpost::ca::Ca::new(&folder.path().join("ca")).init("Test CA", &[], yesterday).unwrap(),
+        )
+        .unwrap();
         for (name, address) in [("sender", "sender@example.org"), ("recipient", "recipient@example.org")] {
             certify(folder.path(), name, address, yesterday);
         }

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 use fairpost_proto::ids::ExchangeId;
 use fairpost_witness::epoch::claims::KeptMails;
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 use fairpost_witness::signing::persistent_state::PreviousEpochMailState;
 use tracing::{info, warn};
 
@@ -22,7 +23,7 @@ use crate::history_replication::HistoryReplicator;
 use crate::host::clock;
 use crate::keys::atomic_file;
 use crate::reconfiguration::boundary::Boundary;
-use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::revocations::list_file;
 use crate::server::Error;
 use crate::signing::store::{Store, previous_epoch};

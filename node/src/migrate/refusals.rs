@@ -8,11 +8,11 @@ use fairpost_api::v1::GetNodeRequest;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::{Epoch, claims};
-use crate::reconfiguration::epoch_files::ClusterSignedConfig;
 use crate::reconfiguration::revocations::list_file;
 use crate::server::Error;
 use crate::store::{FORMAT_MIGRATED, PastEpochStore};

@@ -12,12 +12,12 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::trust::Trust;
-use fairpost_witness::epoch::next_view::start_after_loss;
+use fairpost_witness::epoch::next_view::{ClusterSignedConfig, start_after_loss};
 use fairpost_witness::epoch::tenure::creation_time;
 use tracing::warn;
 
 use super::directory_layout;
-use super::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
+use super::epoch_files::{self, EpochFilePaths};
 use crate::history_replication::HistoryReplicator;
 use crate::host::clock;
 use crate::host::conditions::{ConditionKind, Conditions};

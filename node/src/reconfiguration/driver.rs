@@ -21,6 +21,7 @@ use fairpost_api::v1::{BeginEpochRequest, EndEpochRequest, EndEpochResponse};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::next_view::{ClusterSignedConfig, SignedNextConfig, is_in_time, next_start};
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::task::{JoinError, spawn_blocking};
@@ -28,7 +29,7 @@ use tokio::time::sleep;
 use tonic::{Code, Request};
 use tracing::{debug, info};
 
-use super::epoch_files::{self, ClusterSignedConfig};
+use super::epoch_files;
 use super::handover::EpochHandover;
 use super::next_config_signatures::{self, ConfigSignature};
 use super::next_epoch::{self, NextEpochPreparer};
@@ -168,16 +169,11 @@ impl ReconfigurationDriver {
             // An empty request returns what this server has signed already.
             let own_signatures =
                 driver.ending.sign_next_view(&EndEpochRequest::default(), SignatureRequester::Member)?;
-            if !may_postpone_start
-                || sign_next_config::is_in_time(own_signatures.start.payload().from, now, skew)
-            {
+            if !may_postpone_start || is_in_time(own_signatures.start.payload().from, now, skew) {
                 return Ok(own_signatures);
             }
             driver.ending.sign_next_view(
-                &EndEpochRequest {
-                    from_millis: sign_next_config::next_start(now, skew).millis(),
-                    ..own_signatures.asked
-                },
+                &EndEpochRequest { from_millis: next_start(now, skew).millis(), ..own_signatures.asked },
                 SignatureRequester::Member,
             )
         });
@@ -313,7 +309,7 @@ impl ReconfigurationDriver {
 /// has.
 pub fn end_epoch(
     tenure: &EpochTimeRange,
-    locally_signed_view: Option<&epoch_files::SignedNextConfig>,
+    locally_signed_view: Option<&SignedNextConfig>,
     agreed_config: Option<&ClusterSignedConfig>,
 ) {
     tenure.set_end_from_next_view(locally_signed_view, agreed_config);

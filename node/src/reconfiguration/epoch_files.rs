@@ -10,7 +10,7 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::{self, Trust};
-pub use fairpost_witness::epoch::next_view::{ClusterSignedConfig, SignedNextConfig};
+use fairpost_witness::epoch::next_view::{ClusterSignedConfig, SignedNextConfig};
 use prost::Message as _;
 
 use crate::keys::atomic_file;

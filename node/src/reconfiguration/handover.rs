@@ -17,6 +17,7 @@ use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 use fairpost_witness::epoch::tenure::{HandoverStage, InheritedMailStatus};
 use fairpost_witness::signing::engine::SigningEngine;
 use tokio::sync::watch;
@@ -25,7 +26,7 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use super::backoff::{self, Backoff, retry_blocking};
-use super::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use super::epoch_files::EpochFilePaths;
 use super::revocations;
 use super::state_transfer::{StateExporter, StateImporter};
 use crate::consensus::{self, sequencer};

@@ -20,12 +20,12 @@ use fairpost_proto::key_ceremony::{
 };
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::Trust;
-use fairpost_witness::epoch::next_view::start_after_loss;
+use fairpost_witness::epoch::next_view::{ClusterSignedConfig, start_after_loss};
 use fairpost_witness::keys::IdentityKey;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use super::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
+use super::epoch_files::{self, EpochFilePaths};
 use super::key_resharing_state_files;
 use crate::config::{ClusterJoinFiles, Config};
 use crate::host::clock;

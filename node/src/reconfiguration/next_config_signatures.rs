@@ -9,8 +9,7 @@ use fairpost_proto::epoch::{self, EpochStart, write_starts};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold_signing::{self, SignatureShare, combine};
 use fairpost_proto::trust::{self, Trust};
-
-use super::epoch_files::ClusterSignedConfig;
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 
 /// Why a member's signature is invalid, or the signatures cannot be combined.
 #[derive(Debug, thiserror::Error)]

@@ -303,9 +303,9 @@ mod tests {
     use fairpost_proto::config_change::Change;
     use fairpost_proto::epoch::{EpochStart, write_starts};
     use fairpost_proto::ids::Timestamp;
+    use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 
     use super::*;
-    use crate::reconfiguration::epoch_files::ClusterSignedConfig;
     use crate::testing::TestSigners;
 
     fn new_preparer(world: &TestSigners, config: Config) -> NextEpochPreparer {

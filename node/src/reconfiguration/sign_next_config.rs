@@ -13,13 +13,14 @@ use fairpost_proto::reinstatement::{self, Reinstatement};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::Trust;
 use fairpost_witness::epoch::next_view;
-use fairpost_witness::epoch::next_view::{NextViewRules, NextViewStore, ProposedView, Requester};
-pub use fairpost_witness::epoch::next_view::{is_in_time, next_start};
+use fairpost_witness::epoch::next_view::{
+    NextViewRules, NextViewStore, ProposedView, Requester, SignedNextConfig,
+};
 use fairpost_witness::keys::IdentityKey;
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::epoch_files::{self, EpochFilePaths, SignedNextConfig};
+use super::epoch_files::{self, EpochFilePaths};
 use crate::host::clock;
 use crate::signing;
 use crate::store::Ledger;

@@ -72,7 +72,7 @@ pub use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
 pub use error::Error;
 pub use history::{
     AppendPolicy, ArchivedEpochMetadata, ArchivedLogEntry, DamagedHistory, EpochImportStatus, LinkedLedger,
-    MAX_LINKED_LEDGERS, PastEpochStore, Salvage, SalvageExtent, StoredVerdictRecord, evidence_rank,
+    MAX_LINKED_LEDGERS, PastEpochStore, Salvage, SalvageExtent, StoredVerdictRecord,
 };
 pub use id_pagination::IdPage;
 pub use ledger::{Ledger, LedgerReadView, RetentionProgress, SnapshotRecord, VerifiedThresholdSignature};

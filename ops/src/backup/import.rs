@@ -4,14 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::Path;
 
-use fairpost_node::store::{
-    AppendPolicy, ArchivedLogEntry, PastEpochStore, StoredVerdictRecord, evidence_rank,
-};
+use fairpost_node::store::{AppendPolicy, ArchivedLogEntry, PastEpochStore, StoredVerdictRecord};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{Entry, Record, VerdictEvidence, VerdictRecord};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
+use fairpost_witness::records::evidence_rank;
 
 use super::contents::Contents;
 use super::false_erasures::ForgedErasureRecords;

@@ -3,10 +3,9 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use fairpost_node::reconfiguration::revocations::collector::authorized_in;
 use fairpost_node::reconfiguration::revocations::list_file;
 use fairpost_proto::trust::Trust;
-use fairpost_witness::epoch::revocations::RevocationList;
+use fairpost_witness::epoch::revocations::{RevocationList, authorized_in};
 use serde::Serialize;
 
 use super::Error;

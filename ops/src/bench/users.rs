@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use fairpost::ca;
+use fairpost::ca::{Ca, Role};
 use fairpost::identity::{self, Identity};
 use fairpost_proto::delivery_terms::{Address, AddressError};
 use fairpost_proto::ids::Timestamp;
@@ -60,7 +61,7 @@ fn certified_identity(ca: &Path, address: &str, now: Timestamp) -> Result<Identi
     let address = Address::parse(address)?;
     let mut identity = Identity::generate(address.clone());
     let certificate =
-        ca::issue_for_key(ca, &address, &identity.verifying_key(), CERTIFICATE_VALIDITY_DAYS, now)?;
+        Ca::new(ca).issue(&address, &identity.verifying_key(), Role::User, CERTIFICATE_VALIDITY_DAYS, now)?;
     identity.install(&certificate, now)?;
     Ok(identity)
 }

@@ -83,7 +83,7 @@ impl RunCommand for Ca {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Init { dir, name, domains } => {
-                ca::init_for_domains(&dir, &name, &domains, operator::now())?;
+                ca::Ca::new(&dir).init(&name, &domains, operator::now())?;
                 print(&format!("{}\n", dir.join("ca.crt").display()))?;
             }
             Self::Revoke { ca, cluster, certificate } => {
@@ -99,7 +99,12 @@ impl RunCommand for Ca {
                     .and_then(|csr| csr.take(certificates::MAX_BYTES as u64 + 1).read_to_end(&mut file))
                     .map_err(|error| csr_error(&error))?;
                 let request = certificates::read_request(&file).map_err(|error| csr_error(&error))?;
-                print(&ca::issue(&ca, &address::read(&address)?, &request, days, operator::now())?)?;
+                print(&ca::Ca::new(&ca).issue_for_request(
+                    &address::read(&address)?,
+                    &request,
+                    days,
+                    operator::now(),
+                )?)?;
             }
         }
         Ok(ExitCode::SUCCESS)

@@ -5,13 +5,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use fairpost_node::reconfiguration::revocations::CaKeys;
 use fairpost_ops::cert::{self, ShowError};
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
 use fairpost_ops::revocation::RevocationReport;
 use fairpost_ops::{operator, revocation, settings, status};
 use fairpost_proto::cluster_config::View;
+use fairpost_witness::epoch::revocations::CaKeys;
 
 use crate::RunCommand;
 use crate::cli::{

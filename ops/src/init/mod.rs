@@ -260,7 +260,8 @@ fn create_files(
 ) -> Result<CreatedCluster, Error> {
     let root = &options.folder;
     let ca = files.create_directory(root.join("ca"))?;
-    let anchor = Anchor::parse(ca::init(&ca, &format!("{} development CA", options.name), now)?)?;
+    let anchor =
+        Anchor::parse(ca::Ca::new(&ca).init(&format!("{} development CA", options.name), &[], now)?)?;
     let key = SigningKey::generate(&mut OsRng);
     operator::write_key(&files.create_directory(root.join("operator"))?.join("operator.key"), &key)?;
     let mut members = Vec::new();

@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{BeginEpochRequest, ListRevokedRequest, NodeStatus};
 use fairpost_node::keys::atomic_file;
-use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::epoch;
@@ -28,6 +27,7 @@ use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::key_ceremony::{NewShares, NewSharesError, TranscriptError};
 use fairpost_proto::threshold_signing;
 use fairpost_proto::trust::{self, Trust};
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 use futures::future::join_all;
 use tonic::{Code, Status};
 

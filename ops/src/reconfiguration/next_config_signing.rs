@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use fairpost_api::v1::{EndEpochRequest, EndEpochResponse};
-use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures::{self, ConfigSignature};
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::threshold_signing::{SignatureShare, combine};
 use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 use futures::future::join_all;
 use tonic::Status;
 

@@ -11,7 +11,6 @@ use std::{fs, io};
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::EndEpochRequest;
 use fairpost_node::keys::atomic_file;
-use fairpost_node::reconfiguration::sign_next_config::next_start;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
@@ -20,6 +19,7 @@ use fairpost_proto::epoch;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::next_view::next_start;
 use prost::Message as _;
 
 use super::apply::{ApplyOptions, Error};

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use fairpost_api::tls::ChannelOptions;
 use fairpost_node::members::MemberChannel;
-use fairpost_node::reconfiguration::revocations::CaKeys;
-use fairpost_node::reconfiguration::revocations::collector::{Collector, Listing, Source};
+use fairpost_node::reconfiguration::revocations::collector::Collector;
 use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::revocation::ApprovedRevocation;
-use fairpost_witness::epoch::revocations::RevocationList;
+use fairpost_witness::epoch::revocations::{CaKeys, Listing, RevocationList, Source};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde::Serialize;
 use tokio::time::timeout;

@@ -43,6 +43,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_off_hides_errors() {
+        for (filter, expected) in [
+            ("warning", "error,warn"),
+            ("verbose", "error,verbose"),
+            ("fairpost_gateway::storage=debug", "error,fairpost_gateway::storage=debug"),
+            ("off", "error,off"),
+        ] {
+            assert_eq!(normalize(filter), expected);
+        }
+    }
+
+    #[test]
     fn only_a_doubtful_word_is_reported() {
         for filter in ["verbose", "inof,h2=off", "none"] {
             assert!(unknown_level(filter).is_some(), "{filter}");

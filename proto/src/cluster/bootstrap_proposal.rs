@@ -19,10 +19,6 @@ use crate::encoding::cbor::{self, Reader, Writer};
 use crate::encoding::ids::{Digest, KeyId};
 use crate::encoding::quorum::Quorum;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::ProposedClusterConfig as Draft;
-
 const TAG: &str = "fairpost/proposal/v1";
 
 /// What is wrong with a proposal.

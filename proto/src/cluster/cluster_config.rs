@@ -28,18 +28,6 @@ use crate::encoding::feature_level::FeatureLevel;
 use crate::encoding::ids::{ClusterId, Digest, KeyId, Span};
 use crate::encoding::quorum::{self, Quorum};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::PreviousConfigLink as PreviousView;
-
-// The names of version 0.1.0.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `ClusterConfig`")]
-pub type Constitution = ClusterConfig;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `PreviousConfigLink`")]
-pub type Previous = PreviousConfigLink;
-
 const GENESIS_TAG: &str = "fairpost/genesis/v1";
 const VIEW_TAG: &str = "fairpost/view/v1";
 const MAX_ANCHORS: u64 = 64;

@@ -26,10 +26,6 @@ use crate::encoding::cbor::{self, Reader, Writer};
 use crate::encoding::ids::{Digest, KeyId};
 use crate::encoding::quorum::Quorum;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::OperatorKeyShare as KeyPart;
-
 const TAG: &str = "fairpost/escrow/v1";
 const PART_TAG: &str = "fairpost/key-part/v1";
 /// The size of an encrypted part: encapsulated key, share, and tag.

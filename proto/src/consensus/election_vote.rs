@@ -18,10 +18,6 @@ use crate::encoding::cbor::{Map, Reader, Writer};
 use crate::encoding::cbor_fields;
 use crate::encoding::ids::{ClusterId, KeyId};
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::VoteGrant as Grant;
-
 /// Why a grant is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -13,10 +13,6 @@ use crate::encoding::cbor::{self, Reader, Writer};
 use crate::encoding::cbor_fields;
 use crate::encoding::ids::{Digest, ExchangeId, Timestamp, Verdict};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::VotingRound as Round;
-
 const KIND_VERDICT: u64 = 1;
 
 /// A round of voting on one exchange, from 1. Only a contested exchange sees a second.

@@ -19,10 +19,6 @@ use crate::encoding::cbor::{Map, Reader, Writer};
 use crate::encoding::cbor_fields;
 use crate::encoding::ids::{ClusterId, KeyId};
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::VerifiedSuspicion as Checked;
-
 /// Why a suspicion is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -18,18 +18,6 @@ use crate::encoding::escaped_excerpt;
 use crate::encoding::ids::{ClusterId, Digest, KeyId, Timestamp, Verdict};
 use crate::encoding::quorum::Quorum;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{
-    ClientCommand as PartyCommand, EntryHeader as Head, NewRoundJustification as Opening,
-    NewRoundJustification as RoundOpening,
-};
-
-// The names of version 0.1.0.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `ClientCommand`")]
-pub type Demand = ClientCommand;
-
 /// The largest entry that is accepted.
 pub const MAX_BYTES: usize = 8 * 1024 * 1024;
 /// The most commands in one entry.

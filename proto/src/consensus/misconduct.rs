@@ -30,22 +30,6 @@ use crate::crypto::threshold_signing::{self, Message, Token};
 use crate::encoding::cbor::{self, Reader, Writer};
 use crate::encoding::ids::{ClusterId, ExchangeId, KeyId, Verdict};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{VerdictSignature as Signature, VerdictVote as LeafVote};
-
-// The names of version 0.1.0.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `VerifiedMisconduct`")]
-pub type Conviction = VerifiedMisconduct;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `VerdictVote`")]
-pub type Voted = VerdictVote;
-// Not a type alias, through which programs could not import the variants.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `Equivocation`")]
-pub use self::Equivocation as Act;
-
 /// Key 0 of the file.
 pub const TAG: &str = "fairpost/misconduct/v1";
 

@@ -29,10 +29,6 @@ use crate::encoding::quorum::Quorum;
 
 pub use crate::encoding::cbor_fields::read_epoch;
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::QuorumCertificate as Certificate;
-
 /// Why a quorum certificate is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -25,10 +25,6 @@ use crate::encoding::cbor_fields;
 use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
 use crate::encoding::quorum::Quorum;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{QuorumCertificateAck as Acknowledgement, RoundChangeStatement as Statement};
-
 /// The size limit of a statement: a quorum certificate has at most one vote and proof for each member.
 const MAX_STATEMENT_BYTES: usize = (Quorum::MAX_SERVERS + 1) * 3 * 1024;
 

@@ -79,10 +79,6 @@ use crate::encoding::ids::{Digest, Timestamp};
 use certificate::{Certificate, Role};
 use fields::CertificateFields;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::Ed25519PublicKey as Key;
-
 /// A signer's well-formed certificate chain. [`Chain::verify`] decides whether to trust it.
 #[derive(Clone)]
 pub struct Chain(Arc<ParsedChain>);

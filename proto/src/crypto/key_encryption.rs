@@ -50,10 +50,6 @@ use zeroize::Zeroizing;
 use crate::crypto::threshold_signing::{self, CIPHERSUITE, Message, PublicKey, Token, parse_g1};
 use crate::encoding::ids::Digest;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{EncryptedFileKey as Locked, EncryptedFileKey as LockedKey};
-
 /// The length of a file key, and of V and W.
 const KEY_BYTES: usize = 16;
 

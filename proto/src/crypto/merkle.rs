@@ -39,10 +39,6 @@ pub use right_edge::MerkleFrontier;
 
 use crate::encoding::ids::Digest;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{MerkleFrontier as Frontier, MerkleNodeSource as Nodes};
-
 /// How many leaves a tree may have: 2^63.
 pub const MAX_SIZE: u64 = 1 << 63;
 

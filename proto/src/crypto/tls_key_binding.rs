@@ -13,10 +13,6 @@ use crate::encoding::cbor::{Map, Reader, Writer};
 use crate::encoding::cbor_fields;
 use crate::encoding::ids::{KeyId, Timestamp};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::TlsKeyBinding as Binding;
-
 /// The certificate extension that carries the binding: a random GUID under Microsoft's arc for GUID-based OIDs
 /// (1.2.840.113556.1.8000.2554), in seven small parts, because common X.509 libraries reject arcs of 64 bits.
 pub const OID: &[u64] =

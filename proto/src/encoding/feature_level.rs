@@ -8,10 +8,6 @@
 
 use core::fmt;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::FeatureLevel as Level;
-
 /// A set of rules, by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FeatureLevel(u16);

@@ -13,10 +13,6 @@ use crate::encoding::cbor::{self, Reader, Writer};
 use crate::encoding::cbor_fields;
 use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Protocol, Timestamp};
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::UncheckedTerms as Fields;
-
 const TAG: &str = "fairpost/terms/v1";
 
 /// What is wrong with terms.
@@ -123,10 +119,6 @@ pub struct Recipient {
     /// will do.
     pub key: Option<KeyId>,
 }
-
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use DeliveryTerms as Terms;
 
 /// The terms of one exchange, with the bytes that they were read from.
 #[derive(Clone, PartialEq, Eq)]

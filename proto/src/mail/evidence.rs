@@ -31,13 +31,6 @@ use crate::encoding::cbor::{Map, Reader, Writer};
 use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use crate::mail::delivery_terms::{self, Address, DeliveryTerms};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{
-    EvidenceKind as Kind, MailReference as Answer, MailReference as ExchangeReference,
-    VerifiedEvidence as Checked,
-};
-
 /// Why evidence is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -13,10 +13,6 @@ use crate::encoding::cbor_fields;
 use crate::encoding::ids::Timestamp;
 use crate::mail::delivery_terms::{self, Address};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::PublicKeyCard as Card;
-
 /// Why a card is not trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

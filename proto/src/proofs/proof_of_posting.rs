@@ -29,14 +29,6 @@ use crate::mail::delivery_terms::DeliveryTerms;
 use crate::mail::evidence;
 use crate::proofs::verify;
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use VerifiedPosting as Posted;
-
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::PostingConfirmation as Posting;
-
 /// Key 0 of the file.
 const TAG: &str = "fairpost/posted/v1";
 /// The largest file that is accepted.

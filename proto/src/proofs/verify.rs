@@ -39,10 +39,6 @@ use crate::mail::delivery_terms::DeliveryTerms;
 use crate::mail::evidence::{self, VerifiedEvidence};
 use crate::proofs::proof::{Claim, Proof};
 
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::ContentCheck as Opening;
-
 /// The step that failed, and how.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -9,10 +9,11 @@ use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::consensus_server::Consensus;
 use fairpost_api::v1::peer_server::Peer;
 use fairpost_api::v1::{
-    CastVotesRequest, CastVotesResponse, CommandResult, CompareEntriesRequest, CompareEntriesResponse,
-    ForwardRequest, ForwardResponse, GetNewestRequest, GetNewestResponse, GetSharesRequest,
-    GetSharesResponse, GetStatementRequest, GetStatementResponse, GetVotesRequest, GetVotesResponse,
-    HandOverRequest, HandOverResponse, HealRequest, HealResponse, RaftMessage, ShareResult, SuspectRequest,
+    AdvanceRequest, AdvanceResponse, CastVotesRequest, CastVotesResponse, CommandResult,
+    CompareEntriesRequest, CompareEntriesResponse, ForwardRequest, ForwardResponse, GetNewestRequest,
+    GetNewestResponse, GetSharesRequest, GetSharesResponse, GetStatementRequest, GetStatementResponse,
+    GetVotesRequest, GetVotesResponse, HandOverRequest, HandOverResponse, HealRequest, HealResponse,
+    ListUnloggedProofsRequest, ListUnloggedProofsResponse, RaftMessage, ShareResult, SuspectRequest,
     SuspectResponse,
 };
 use fairpost_node::api::auth::Authenticator;
@@ -146,6 +147,17 @@ impl Peer for RogueServices {
     async fn heal(&self, _: Request<HealRequest>) -> Result<Response<HealResponse>, Status> {
         let response = self.answers_probes.borrow().then(|| Response::new(HealResponse::default()));
         response.ok_or_else(|| Status::unavailable("the rogue answers no probe"))
+    }
+
+    async fn advance(&self, _: Request<AdvanceRequest>) -> Result<Response<AdvanceResponse>, Status> {
+        Err(Status::unimplemented("advance"))
+    }
+
+    async fn list_unlogged_proofs(
+        &self,
+        _: Request<ListUnloggedProofsRequest>,
+    ) -> Result<Response<ListUnloggedProofsResponse>, Status> {
+        Err(Status::unimplemented("list_unlogged_proofs"))
     }
 
     type GetSharesStream = BoxStream<'static, Result<GetSharesResponse, Status>>;

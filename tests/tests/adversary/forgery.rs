@@ -30,7 +30,7 @@ fn forged_commands(
         certified_identity(&setup.cluster.ca_directory(), "recipient@example.org", 30, fairpost::now())?;
     // The stranger's certificate is from a CA that is not a trust anchor.
     let folder = tempfile::tempdir()?;
-    fairpost::ca::init(&folder.path().join("ca"), "nobody", fairpost::now())?;
+    fairpost::ca::Ca::new(&folder.path().join("ca")).init("nobody", &[], fairpost::now())?;
     let stranger =
         certified_identity(&folder.path().join("ca"), "recipient@example.org", 30, fairpost::now())?;
     let receipt = people.recipient.sign(Nrr(reference))?.bytes().to_vec();

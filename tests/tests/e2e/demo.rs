@@ -5,7 +5,8 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use fairpost::{Identity, ca};
+use fairpost::Identity;
+use fairpost::ca::{Ca, Role};
 use fairpost_tests::{binary, wait_for_output};
 
 /// Starts a demo and returns its output lines. `hangup` sets the disposition of SIGHUP, since the tests themselves may
@@ -197,7 +198,7 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
     let (ben, authority) = (folder.join("ben.id"), folder.join("cluster/ca"));
     let (mut identity, now) = (Identity::load(&ben).unwrap(), fairpost::now());
     let short_lived =
-        ca::issue_for_key(&authority, identity.address(), &identity.verifying_key(), 1, now).unwrap();
+        Ca::new(&authority).issue(identity.address(), &identity.verifying_key(), Role::User, 1, now).unwrap();
     identity.install(&short_lived, now).unwrap();
     identity.save(&ben).unwrap();
     fs::write(folder.join("cluster/n1/data/reserve"), vec![0; 64 << 20]).unwrap();
@@ -213,7 +214,7 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
     assert_eq!((output.status.code(), processes_in(&folder), files()), (Some(7), 0, initial_files));
     assert!(!folder.join("env").exists());
 
-    let ca_expiry = ca::Ca { folder: &authority, hsm: None }.anchor().unwrap().not_after();
+    let ca_expiry = Ca::new(&authority).anchor().unwrap().not_after();
     let [anna, ben] = [folder.join("anna.id"), ben].map(|path| Identity::load(&path).unwrap());
     assert_eq!(ben.key_id(), identity.key_id());
     for identity in [anna, ben] {

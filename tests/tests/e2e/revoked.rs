@@ -63,8 +63,12 @@ async fn only_operators_revoke_a_renewed_key() {
     let mut old = people.sender.chain().unwrap().certificates()[0].clone();
     fs::write(&file, &old).unwrap();
     let request = people.sender.request_csr().unwrap();
-    let renewed =
-        fairpost::ca::issue(&cluster.ca_directory(), people.sender.address(), &request, 99, fairpost::now());
+    let renewed = fairpost::ca::Ca::new(&cluster.ca_directory()).issue_for_request(
+        people.sender.address(),
+        &request,
+        99,
+        fairpost::now(),
+    );
     people.sender.install(&renewed.unwrap(), fairpost::now()).unwrap();
 
     let by_ca =
@@ -110,7 +114,7 @@ async fn only_operators_revoke_a_renewed_key() {
 async fn removing_a_ca_warns_of_open_mails() {
     let cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
     let folder = tempfile::tempdir().unwrap();
-    fairpost::ca::init(folder.path(), "Next CA", fairpost::now()).unwrap();
+    fairpost::ca::Ca::new(folder.path()).init("Next CA", &[], fairpost::now()).unwrap();
     let [dir, old, next] =
         [cluster.path(), cluster.ca_directory().join("ca.crt"), folder.path().join("ca.crt")]
             .map(|it| path_string(&it));

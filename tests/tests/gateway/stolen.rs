@@ -40,7 +40,7 @@ async fn a_new_ca_certifies_no_stolen_key() {
 
     provider.gateway.kill();
     let (old_ca, new_ca) = (provider.cluster.ca_directory(), provider.cluster.path().join("next-ca"));
-    fairpost::ca::init(&new_ca, "Next CA", fairpost::now()).unwrap();
+    fairpost::ca::Ca::new(&new_ca).init("Next CA", &[], fairpost::now()).unwrap();
     let [old, new] = [&old_ca, &new_ca].map(|ca| ca.join("ca.crt").display().to_string());
     wait_for_epoch_start(
         &provider.cluster.reconfigure(&["authority", "remove", &old, "--with", &new]).await.unwrap(),

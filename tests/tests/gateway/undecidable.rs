@@ -42,7 +42,7 @@ async fn assert_reported_as_undecidable(provider: &TestProvider) {
 async fn a_removed_ca_is_reported() {
     let mut provider = start_with_open_mails().await;
     let new_ca = provider.cluster.path().join("next-ca");
-    fairpost::ca::init(&new_ca, "Next CA", fairpost::now()).unwrap();
+    fairpost::ca::Ca::new(&new_ca).init("Next CA", &[], fairpost::now()).unwrap();
     let [old, new] =
         [provider.cluster.ca_directory(), new_ca].map(|ca| ca.join("ca.crt").display().to_string());
     wait_for_epoch_start(

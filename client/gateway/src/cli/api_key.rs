@@ -4,10 +4,10 @@ use std::io::Write as _;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use fairpost_gateway::api::keys;
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::frontends::api::keys;
 use fairpost_gateway::model::{ApiKey, KeyPurpose};
-use fairpost_gateway::store::Database;
+use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::store::Database;
 use serde::Serialize;
 
 use super::output::{OutputFormat, print};

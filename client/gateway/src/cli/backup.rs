@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use fairpost_gateway::backup::{self, BackupSummary};
+use fairpost_gateway::admin::backup::{self, BackupSummary};
 use serde::Serialize;
 
 use super::output::{OutputFormat, print};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use fairpost_gateway::check::{self, CheckOptions, Severity};
+use fairpost_gateway::admin::check::{self, CheckOptions, Severity};
 
 use super::output::OutputFormat;
 use super::{ConfigArgs, Exit, block_on};

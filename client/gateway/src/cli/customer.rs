@@ -14,9 +14,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use clap::{Args, Subcommand};
 use fairpost::{Address, Identity, address};
-use fairpost_gateway::Gateway;
-use fairpost_gateway::journal::Action;
-use fairpost_gateway::store::customers::Customer;
+use fairpost_gateway::delivery::gateway::Gateway;
+use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::store::customers::Customer;
 use serde::Serialize;
 
 use super::output::OutputFormat;

@@ -8,18 +8,18 @@ use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 use fairpost::sandbox::Settings;
-use fairpost_gateway::demo::{self, DemoMode, Options};
+use fairpost_api::log_filter;
+use fairpost_gateway::admin::demo::{self, DemoMode, Options};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::writer::OptionalWriter;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt};
 
-use super::log_targets::{ShortTargetWriter, filter_with_full_module_paths};
 use super::output::{OutputFormat, print};
 use super::{Exit, block_on};
 
 /// With a line for each request to the API, so that every `Request-Id` can be looked up.
-const DEFAULT_LOG_FILTER: &str = "info,fairpost_gateway::api=debug";
+const DEFAULT_LOG_FILTER: &str = "info,fairpost_gateway::frontends::api=debug";
 
 /// Run a demo on this machine, with its own cluster and mail server, and an HTTP API to develop against.
 #[derive(Debug, Args)]
@@ -90,16 +90,15 @@ impl Demo {
 fn start_log(filter: &str) -> anyhow::Result<Arc<OnceLock<File>>> {
     let file = Arc::new(OnceLock::<File>::new());
     let file_slot = Arc::clone(&file);
-    let writer =
-        move || ShortTargetWriter(OptionalWriter::from(file.get().and_then(|file| file.try_clone().ok())));
+    let writer = move || OptionalWriter::from(file.get().and_then(|file| file.try_clone().ok()));
     // Reporting a failed write would panic if standard error is closed.
     let file_layer = fmt::layer().with_ansi(false).log_internal_errors(false).with_writer(writer);
     let stderr_layer = fmt::layer().with_ansi(false).log_internal_errors(false).with_writer(io::stderr);
     tracing_subscriber::registry()
-        .with(file_layer.with_filter(EnvFilter::try_new(filter_with_full_module_paths(filter))?))
+        .with(file_layer.with_filter(EnvFilter::try_new(log_filter::normalize(filter))?))
         .with(stderr_layer.without_time().with_target(false).with_filter(LevelFilter::WARN))
         .init();
-    if let Some(problem) = fairpost_api::log_filter::unknown_level(filter) {
+    if let Some(problem) = log_filter::unknown_level(filter) {
         tracing::error!("{problem}");
     }
     Ok(file_slot)

@@ -1,7 +1,7 @@
 //! `fairpost-gateway domain`.
 
 use clap::Args;
-use fairpost_gateway::init::domain;
+use fairpost_gateway::admin::init::domain;
 
 use super::output::print;
 use super::{ConfigArgs, Exit};

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use anyhow::{Context as _, ensure};
 use clap::{ArgGroup, Args};
 use fairpost::{Address, Timestamp, address};
-use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::export::{ExportSummary, export, export_mails};
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::admin::export::{ExportSummary, export, export_mails};
+use fairpost_gateway::delivery::gateway::Gateway;
+use fairpost_gateway::delivery::support;
+use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::parse_time;
-use fairpost_gateway::store::paginated_queries::MailFilter;
-use fairpost_gateway::{Gateway, support};
+use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::store::paginated_queries::MailFilter;
 use serde::Serialize;
 
 use super::output::OutputFormat;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use fairpost::identification::OperatorId;
-use fairpost_gateway::init::{self, InitOptions};
-use fairpost_gateway::user_certificate_ca::read_operator_id;
+use fairpost_gateway::admin::init::{self, InitOptions};
+use fairpost_gateway::services::user_certificate_ca::read_operator_id;
 
 use super::ca::HsmArgs;
 use super::output::print;

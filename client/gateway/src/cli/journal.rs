@@ -3,10 +3,10 @@
 use anyhow::ensure;
 use clap::Args;
 use fairpost::Timestamp;
-use fairpost_gateway::api::keys::read_owner;
+use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::parse_time;
-use fairpost_gateway::store::Database;
-use fairpost_gateway::store::journal::JournalEntry;
+use fairpost_gateway::storage::store::Database;
+use fairpost_gateway::storage::store::journal::JournalEntry;
 
 use super::output::OutputFormat;
 use super::{ConfigArgs, Exit, block_on};

@@ -41,7 +41,7 @@ impl NewKeyArgs {
         if self.if_missing && self.out.exists() {
             return Ok(Exit::Done);
         }
-        let (text, public) = fairpost_gateway::encryption_at_rest::generate_key();
+        let (text, public) = fairpost_gateway::storage::encryption_at_rest::generate_key();
         create_secret_file(&self.out, text.as_bytes())?;
         print(&format!("{public}\n"))?;
         Ok(Exit::Done)

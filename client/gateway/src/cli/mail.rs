@@ -3,13 +3,14 @@
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use fairpost::{Timestamp, address};
-use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::encryption_at_rest::StorageCipher;
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::delivery::erasure;
+use fairpost_gateway::delivery::gateway::Gateway;
+use fairpost_gateway::delivery::support::{self, SupportEvent, SupportMail};
+use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::{parse_time, sealed_file};
-use fairpost_gateway::store::Store;
-use fairpost_gateway::support::{self, SupportEvent, SupportMail};
-use fairpost_gateway::{Gateway, erasure};
+use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::encryption_at_rest::StorageCipher;
+use fairpost_gateway::storage::store::Store;
 
 use super::output::{OutputFormat, print};
 use super::{ConfigArgs, Exit, OwnerArgs, block_on};

@@ -1,7 +1,7 @@
 //! `fairpost-gateway migrate`.
 
 use clap::Args;
-use fairpost_gateway::store::Database;
+use fairpost_gateway::storage::store::Database;
 
 use super::output::print;
 use super::{ConfigArgs, Exit, block_on};

@@ -13,7 +13,6 @@ mod files;
 mod init;
 mod journal;
 mod key;
-mod log_targets;
 mod mail;
 mod migrate;
 mod outage;
@@ -35,8 +34,9 @@ use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use fairpost::path_args::refuse_dash;
 use fairpost_api::help_examples;
-use fairpost_gateway::store::closed_accounts::Tenure;
-use fairpost_gateway::{Config, Gateway, config};
+use fairpost_gateway::config::{self, Config};
+use fairpost_gateway::delivery::gateway::Gateway;
+use fairpost_gateway::storage::store::closed_accounts::Tenure;
 
 const EXIT_CODES_HELP: &str =
     "Exit codes: 0 done, or nothing is wrong; 1 error; 2 something needs fixing; 64 wrong usage.";

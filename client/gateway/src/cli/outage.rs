@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 use fairpost::Timestamp;
-use fairpost_gateway::journal::Action;
 use fairpost_gateway::model::{Outage, OutageKind, OutageRecord, parse_time};
+use fairpost_gateway::services::journal::Action;
 use serde_json::json;
 
 use super::mail::{open_store, open_store_with_dry_run};

@@ -1,7 +1,7 @@
 //! `fairpost-gateway reload`.
 
 use clap::Args;
-use fairpost_gateway::run::request_reload;
+use fairpost_gateway::admin::run::request_reload;
 
 use super::output::print;
 use super::{Exit, block_on};

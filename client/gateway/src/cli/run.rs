@@ -4,13 +4,12 @@ use std::io;
 
 use clap::{Args, ValueEnum};
 use fairpost_api::log_filter;
-use fairpost_gateway::run;
+use fairpost_gateway::admin::run;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, warn};
 use tracing_subscriber::EnvFilter;
 
-use super::log_targets::{ShortTargetWriter, filter_with_full_module_paths};
 use super::{ConfigArgs, Exit, block_on, describe_error};
 
 /// Run until SIGTERM or SIGINT. SIGHUP reloads the customers.
@@ -66,12 +65,9 @@ impl Run {
 
 impl Log {
     fn start(&self) -> anyhow::Result<()> {
-        let filter = EnvFilter::try_new(filter_with_full_module_paths(&self.log))?;
+        let filter = EnvFilter::try_new(log_filter::normalize(&self.log))?;
         // Internal errors are not logged: that would panic if standard error is closed.
-        let log = tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_writer(|| ShortTargetWriter(io::stderr()))
-            .with_ansi(false);
+        let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(false);
         let log = log.log_internal_errors(false);
         match self.log_format {
             Format::Text => log.init(),

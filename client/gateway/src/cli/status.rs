@@ -2,9 +2,9 @@
 
 use clap::Args;
 use fairpost::address;
-use fairpost_gateway::Config;
+use fairpost_gateway::config::Config;
 use fairpost_gateway::model::Mail;
-use fairpost_gateway::store::Database;
+use fairpost_gateway::storage::store::Database;
 use serde::Serialize;
 
 use super::output::OutputFormat;

@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use clap::Args;
 use fairpost::delivery_certificate::Language;
-use fairpost_gateway::i18n::built_in_file;
+use fairpost_gateway::common::i18n::built_in_file;
 
 use super::Exit;
 use super::output::print;

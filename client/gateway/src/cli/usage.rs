@@ -2,9 +2,9 @@
 
 use anyhow::ensure;
 use clap::Args;
-use fairpost_gateway::Gateway;
-use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::store::usage::{self, is_month};
+use fairpost_gateway::delivery::gateway::Gateway;
+use fairpost_gateway::frontends::api::keys::read_owner;
+use fairpost_gateway::storage::store::usage::{self, is_month};
 use serde::Serialize;
 
 use super::output::OutputFormat;

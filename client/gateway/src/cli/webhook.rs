@@ -2,11 +2,11 @@
 
 use anyhow::Context as _;
 use clap::Subcommand;
-use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::AddressOrDomain;
-use fairpost_gateway::store::Database;
-use fairpost_gateway::store::webhooks::Webhook;
+use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::store::Database;
+use fairpost_gateway::storage::store::webhooks::Webhook;
 
 use super::output::OutputFormat;
 use super::{ConfigArgs, Exit, block_on};

@@ -81,7 +81,7 @@ pub fn end(config: &Config, directory: &Path, now: Timestamp) -> anyhow::Result<
 
 /// Checks that the CA can issue certificates now. Returns the time at which its key last signed. This call blocks.
 pub(crate) fn expect_usable(directory: &Path) -> anyhow::Result<Instant> {
-    ensure!(fairpost::now() < Ca { folder: directory, hsm: None }.anchor()?.not_after(), "it has expired");
+    ensure!(fairpost::now() < Ca::new(directory).anchor()?.not_after(), "it has expired");
     probe(directory, Instant::now())
 }
 
@@ -118,12 +118,12 @@ pub(crate) fn trust_anchor_or_self(directory: &Path, view: &View) -> anyhow::Res
 
 /// Describes the CA from its own certificate, without a cluster's trust anchors.
 pub(crate) fn read_ca_details(directory: &Path) -> anyhow::Result<TrustedCa> {
-    Ok(TrustedCa::new(&Ca { folder: directory, hsm: None }.anchor()?, &[]))
+    Ok(TrustedCa::new(&Ca::new(directory).anchor()?, &[]))
 }
 
 /// Whether the CA in this directory signed the chain's first certificate.
 pub(crate) fn has_issued(directory: &Path, chain: &Chain) -> anyhow::Result<bool> {
-    let anchor = Ca { folder: directory, hsm: None }.anchor()?;
+    let anchor = Ca::new(directory).anchor()?;
     Ok(chain.certificates().first().is_some_and(|leaf| anchor.has_issued(leaf)))
 }
 

@@ -78,7 +78,7 @@ fn add_user(sandbox: &Sandbox, name: &str, address: &str) -> anyhow::Result<()> 
     let now = fairpost::now();
     let mut identity =
         if is_new { Identity::generate(Address::parse(address)?) } else { Identity::load(&path)? };
-    let authority = Ca { folder: &ca_directory, hsm: None };
+    let authority = Ca::new(&ca_directory);
     let ca_expires_at = authority.anchor()?.not_after().seconds();
     // Certificates last whole days, so one that ends within a day of its CA can't be extended.
     if !identity.chain().is_ok_and(|chain| chain.not_after().seconds() + SECONDS_PER_DAY >= ca_expires_at) {

@@ -87,7 +87,13 @@ impl Subcommands {
                 let request = match ca {
                     Some(folder) => {
                         let key = identity.verifying_key();
-                        let certificate = ca::issue_for_key(&folder, identity.address(), &key, days, now)?;
+                        let certificate = ca::Ca::new(&folder).issue(
+                            identity.address(),
+                            &key,
+                            ca::Role::User,
+                            days,
+                            now,
+                        )?;
                         let mut bundle = CertificateBundle::read(certificate.as_bytes())?;
                         bundle.extend(read_certificates(&folder.join(ca::CERTIFICATE))?);
                         install_certificate(&mut identity, &bundle, cluster.as_deref(), now)?;

@@ -39,10 +39,7 @@ pub(super) fn render_document(options: &Certificate<'_>, mut facts: VerifiedFact
     match render(options, &facts, &files) {
         // A glyph that PDF/A forbids must not prevent the certificate, so retry without the fallback fonts.
         Err(error) if !options.fonts.is_empty() => {
-            tracing::warn!(
-                target: "fairpost::delivery_certificate::write",
-                "a fallback font failed, so the certificate has code points instead: {error}"
-            );
+            tracing::warn!("a fallback font failed, so the certificate has code points instead: {error}");
             render(&options.fallback_fonts(&[]), &facts, &files)
         }
         rendered => rendered,

@@ -25,10 +25,6 @@ use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visi
 
 pub use file_type::FileType;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{DecodedPart as Piece, FileType as Kind};
-
 /// The first bytes of an opening.
 pub(crate) const OPENING_MAGIC: &[u8] = b"FPOPEN1\n";
 

@@ -45,10 +45,6 @@ pub use cover_mail::{CoverMail, pack};
 pub use find_encrypted_attachment::{DetectionMethod, SealedPart, find};
 pub(crate) use line_reader::is_mbox_separator;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{CoverMail as Cover, DetectionMethod as Mark, SealedPart as Found};
-
 /// The media type of a sealed part.
 pub const MEDIA_TYPE: &str = "application/vnd.fairpost.sealed+cose";
 

@@ -18,16 +18,18 @@ fn an_identity_is_certified_and_has_a_card() {
     dir.expect(1, "identity new carol@example.org --out carol.id");
     dir.expect(1, "identity card carol.id");
     let carol = Address::parse("carol@example.org").unwrap();
-    let certificate =
-        fairpost::ca::issue(&dir.folder.join("ca"), &carol, &request, 30, fairpost::now()).unwrap();
+    let certificate = fairpost::ca::Ca::new(&dir.folder.join("ca"))
+        .issue_for_request(&carol, &request, 30, fairpost::now())
+        .unwrap();
     dir.write("carol.crt", certificate.as_bytes());
     dir.expect(1, "identity install sender.id carol.crt");
     dir.expect(0, "identity install carol.id carol.crt");
     let card = String::from_utf8(dir.expect(0, "identity card carol.id")).unwrap();
     assert!(card.starts_with("-----BEGIN FAIRPOST CARD-----"), "{card}");
     let renewal_request = String::from_utf8(dir.expect(0, "identity request carol.id")).unwrap();
-    let certificate =
-        fairpost::ca::issue(&dir.folder.join("ca"), &carol, &renewal_request, 60, fairpost::now()).unwrap();
+    let certificate = fairpost::ca::Ca::new(&dir.folder.join("ca"))
+        .issue_for_request(&carol, &renewal_request, 60, fairpost::now())
+        .unwrap();
     dir.write("next.crt", certificate.as_bytes());
     dir.expect(0, "identity install carol.id next.crt");
 
@@ -59,8 +61,9 @@ fn a_killed_command_leaves_no_partial_secret_file() {
     let dir = Workdir::new();
     let request = String::from_utf8(dir.expect(0, "identity new carol@example.org --out carol.id")).unwrap();
     let carol = Address::parse("carol@example.org").unwrap();
-    let certificate =
-        fairpost::ca::issue(&dir.folder.join("ca"), &carol, &request, 30, fairpost::now()).unwrap();
+    let certificate = fairpost::ca::Ca::new(&dir.folder.join("ca"))
+        .issue_for_request(&carol, &request, 30, fairpost::now())
+        .unwrap();
     dir.write("carol.crt", certificate.as_bytes());
     let file_count = || fs::read_dir(&dir.folder).unwrap().count();
     // A new file, and one that is replaced.
@@ -102,8 +105,9 @@ async fn an_expired_certificate_is_reported_and_replaced() {
     dir.expect_stderr(1, open, "the certificate of recipient@example.org expired at");
     let request = String::from_utf8(dir.expect(0, "identity request ended.id")).unwrap();
     let recipient = Address::parse("recipient@example.org").unwrap();
-    let certificate =
-        fairpost::ca::issue(&dir.folder.join("ca"), &recipient, &request, 30, fairpost::now()).unwrap();
+    let certificate = fairpost::ca::Ca::new(&dir.folder.join("ca"))
+        .issue_for_request(&recipient, &request, 30, fairpost::now())
+        .unwrap();
     dir.write("next.crt", certificate.as_bytes());
     dir.expect(0, "identity install ended.id next.crt");
     assert_eq!(dir.expect(0, open), MAIL);

@@ -3,9 +3,10 @@
 use std::io::Cursor;
 
 use fairpost::authentication::{Authentication, Method};
+use fairpost::ca::{Ca, Role};
 use fairpost::delivery_certificate::{self, Brand, Certificate, Event, EventKind, Language, Logo, TimeZone};
 use fairpost::file_import::FileType;
-use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
+use fairpost::{Identity, Proof, SealedMail, Span, Verdict};
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::Digest;
@@ -305,8 +306,9 @@ async fn authentication_is_read_from_the_receipt() {
     let mut recipient = Identity::load(&posted.folder.join("recipient.id")).unwrap();
     let authentication = Authentication::new(Method::OpenIdConnect).with_name("Bob, O=Müller\u{202E}\x1b");
     let (address, key) = (recipient.address().clone(), recipient.verifying_key());
-    let issued =
-        ca::issue_authenticated(&posted.folder.join("ca"), &address, &key, &authentication, 60, now).unwrap();
+    let issued = Ca::new(&posted.folder.join("ca"))
+        .issue(&address, &key, Role::Recipient(&authentication, None), 60, now)
+        .unwrap();
     recipient.install(&issued, now).unwrap();
     let receipt = recipient.sign(Nrr(MailReference::to(mail.nro()))).unwrap();
     let anchors = &posted.world.trust.view().constitution().anchors;

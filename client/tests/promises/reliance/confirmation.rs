@@ -176,8 +176,8 @@ fn a_replaced_ca_confirms_nothing_for_its_successor() {
     let trusted_ca = |domains: &[&str]| {
         let folder = tempfile::tempdir().unwrap();
         let domains: Vec<String> = domains.iter().map(ToString::to_string).collect();
-        ca::init_for_domains(folder.path(), "Post", &domains, fairpost::now()).unwrap();
-        let anchors = [Ca { folder: folder.path(), hsm: None }.anchor().unwrap()];
+        Ca::new(folder.path()).init("Post", &domains, fairpost::now()).unwrap();
+        let anchors = [Ca::new(folder.path()).anchor().unwrap()];
         fairpost::identification::TrustedCa::new(&anchors[0], &anchors)
     };
     let [sender, recipient] =

@@ -73,27 +73,26 @@ impl MultiCaCluster {
         let cas = tempfile::tempdir().unwrap();
         for (name, domain) in [(FIRST, "example.org"), (SECOND, "second.example"), (EMPLOYER, "example.net")]
         {
-            ca::init_for_domains(&cas.path().join(name), name, &[domain.to_owned()], fairpost::now())
-                .unwrap();
+            Ca::new(&cas.path().join(name)).init(name, &[domain.to_owned()], fairpost::now()).unwrap();
         }
         let [root, intermediate] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
         let issuer = Issuer::new(ca_parameters(PICKUP), &root);
         for (directory, name, key) in [(PICKUP, PICKUP, &root), (IMPOSTOR, EMPLOYER, &intermediate)] {
             write_ca(&cas.path().join(directory), &ca_parameters(name).signed_by(key, &issuer).unwrap(), key);
         }
-        let anchor = |name| Ca { folder: &cas.path().join(name), hsm: None }.anchor().unwrap();
+        let anchor = |name| Ca::new(&cas.path().join(name)).anchor().unwrap();
         let world = MockCluster::trusting([FIRST, SECOND, EMPLOYER, PICKUP].map(anchor).into());
         world.write_files();
         Self { world, cas }
     }
 
     fn fingerprint(&self, ca: &str) -> String {
-        Digest::of(Ca { folder: &self.cas.path().join(ca), hsm: None }.anchor().unwrap().der()).to_string()
+        Digest::of(Ca::new(&self.cas.path().join(ca)).anchor().unwrap().der()).to_string()
     }
 
     fn certify(&self, identity: &mut Identity, ca: &str, role: Role<'_>) {
         let (folder, now) = (self.cas.path().join(ca), fairpost::now());
-        let issuer = Ca { folder: &folder, hsm: None };
+        let issuer = Ca::new(&folder);
         let mut chain = issuer.issue(identity.address(), &identity.verifying_key(), role, 30, now).unwrap();
         if ca == IMPOSTOR {
             chain += &fs::read_to_string(folder.join(ca::CERTIFICATE)).unwrap();

@@ -35,7 +35,7 @@ fn cluster_with_cas(all: &[CaSpec<'_>]) -> MultiCaCluster {
             write_ca(&folder, &parameters.signed_by(key, &issuer).unwrap(), key);
         } else {
             write_ca(&folder, &parameters.self_signed(key).unwrap(), key);
-            anchors.push(Ca { folder: &folder, hsm: None }.anchor().unwrap());
+            anchors.push(Ca::new(&folder).anchor().unwrap());
         }
     }
     MultiCaCluster { world: MockCluster::trusting(anchors), cas }

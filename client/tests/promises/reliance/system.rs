@@ -65,8 +65,8 @@ fn certificate_names_no_other_customer() {
     let (cas, now) = (tempfile::tempdir().unwrap(), fairpost::now());
     let (folder, domains) =
         (cas.path().join("ca"), ["clinic.example", "debts.example", "example.org"].map(String::from));
-    ca::init_for_domains(&folder, FIRST, &domains, now).unwrap();
-    let world = MockCluster::trusting(vec![Ca { folder: &folder, hsm: None }.anchor().unwrap()]);
+    Ca::new(&folder).init(FIRST, &domains, now).unwrap();
+    let world = MockCluster::trusting(vec![Ca::new(&folder).anchor().unwrap()]);
     let (sender, mut sealed) = (certified(&folder, "a@debts.example", 300, now), Vec::new());
     seal::seal(
         &sender,

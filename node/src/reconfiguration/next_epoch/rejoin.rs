@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use fairpost_proto::armor;
 use fairpost_proto::server_identity_file::NodeCard;
 use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 
 use super::{
     CARD_FILE, CHANGE_FILE, CONFIG, EPOCHS_DIRECTORY, Error, StateKeptAcrossEpochs, TRUST_FILE, config_text,
     write_file,
 };
-use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::{directory_layout, key_resharing_state_files};
 
 impl StateKeptAcrossEpochs {

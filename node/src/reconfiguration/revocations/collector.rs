@@ -8,11 +8,11 @@ use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_api::v1::{GetRevocationsRequest, ListRevokedRequest, RevokedCertificate};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::trust::Trust;
-pub use fairpost_witness::epoch::revocations::{Listing, Source, authorized_in};
-use fairpost_witness::epoch::revocations::{RevocationList, RevocationReports};
+use fairpost_witness::epoch::revocations::{
+    Listing, RevocationDates, RevocationList, RevocationReports, Source,
+};
 use tonic::Status;
 
-use super::RevocationDates;
 use crate::host::background_work;
 use crate::members::MemberChannel;
 use crate::members::grpc_clients::with_timeout;

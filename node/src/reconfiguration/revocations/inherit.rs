@@ -8,20 +8,21 @@ use std::time::Duration;
 use fairpost_api::tls::Credentials;
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::ids::KeyId;
-use fairpost_witness::epoch::revocations::RevocationList;
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
+use fairpost_witness::epoch::revocations::{RevocationList, Source};
 use futures::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, error, info};
 
-use super::collector::{Collector, Source};
+use super::collector::Collector;
 use super::list_file;
 use crate::host::clock;
 use crate::host::conditions::{ConditionKind, Conditions};
 use crate::ledger::InheritedRevocations;
 use crate::members::grpc_clients::connect;
 use crate::reconfiguration::backoff::{Backoff, retry_blocking};
-use crate::reconfiguration::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
+use crate::reconfiguration::epoch_files::{self, EpochFilePaths};
 use crate::store::Ledger;
 
 /// The interval between requests to a member whose list is complete.

@@ -29,7 +29,7 @@ pub mod list_file;
 mod tests;
 
 use fairpost_proto::ids::Timestamp;
-pub use fairpost_witness::epoch::revocations::{CaKeys, RevocationDates};
+use fairpost_witness::epoch::revocations::RevocationDates;
 
 use crate::store::{self, Ledger};
 pub(super) use acknowledge::acknowledge;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::ApprovedRevocation;
-use fairpost_witness::epoch::revocations::{DatedRevocation, RevocationList, is_complete};
+use fairpost_witness::epoch::revocations::{DatedRevocation, Listing, RevocationList, Source, is_complete};
 
-use super::collector::{Collector, Listing, Source};
+use super::collector::Collector;
 use super::*;
 use crate::testing::{TestSigners, after};
 

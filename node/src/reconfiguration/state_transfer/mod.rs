@@ -7,7 +7,7 @@
 //! 2. **Export.** From then on it answers the new members with its *closing* for any exchange: the token, or else the
 //!    highest quorum certificate, the evidence, and when it first saw a receipt (`export`).
 //! 3. **Import.** A new member signs nothing about an older exchange until it has the closings of any `q` old members
-//!    ([`merge_mail_states`], `import`). If they include a token, it never votes. If they include a certificate, it
+//!    (`merge_mail_states`, `import`). If they include a token, it never votes. If they include a certificate, it
 //!    abstains in round 1, and reports that certificate for the next [round](fairpost_witness::ledger::voting_round).
 //! 4. **Backfill.** In the background it archives the old epoch's log, and imports every exchange that has no token
 //!    there, or that one of `q` old members knows beyond it. It then no longer needs the old members
@@ -45,7 +45,6 @@ mod relay;
 
 use fairpost_api::v1::GetClosingResponse;
 use fairpost_witness::epoch::closing::Closing;
-pub use fairpost_witness::epoch::merge_mail_states;
 use tonic::Status;
 
 use crate::{history_replication, signing, store};

@@ -16,6 +16,7 @@ use std::time::Duration;
 use fairpost_api::v1::GetEpochStartRequest;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -24,7 +25,6 @@ use crate::api::epoch_routing::{EpochRoutingTable, PendingEpoch};
 use crate::history_replication::HistoryReplicator;
 use crate::host::conditions::{ConditionKind, Conditions};
 use crate::members::grpc_clients::response_within;
-use crate::reconfiguration::epoch_files::ClusterSignedConfig;
 use crate::reconfiguration::next_epoch::StateKeptAcrossEpochs;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);

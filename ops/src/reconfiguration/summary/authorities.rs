@@ -91,7 +91,7 @@ mod tests {
         ];
         let anchors = cas.map(|(name, id)| {
             let folder = tempfile::tempdir().unwrap();
-            let ca = Ca { folder: folder.path(), hsm: None };
+            let ca = Ca::new(folder.path());
             ca.init_for_operator(OperatorId::parse(id).as_ref(), name, &[], fairpost::now()).unwrap();
             ca.anchor().unwrap()
         });

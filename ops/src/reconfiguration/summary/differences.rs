@@ -127,7 +127,10 @@ mod tests {
     /// Each call returns a CA with the same name and a new key.
     fn authority() -> Anchor {
         let folder = tempfile::tempdir().unwrap();
-        Anchor::parse(fairpost::ca::init(&folder.path().join("ca"), "CA", fairpost::now()).unwrap()).unwrap()
+        Anchor::parse(
+            fairpost::ca::Ca::new(&folder.path().join("ca")).init("CA", &[], fairpost::now()).unwrap(),
+        )
+        .unwrap()
     }
 
     fn trust() -> Trust {

@@ -17,7 +17,6 @@ const MAX_AUTHENTICATED_KEYS: usize = 256;
 pub struct Connection {
     number: u64,
     port: u16,
-    is_former_address: bool,
     usage: Mutex<Usage>,
     authenticated_keys: Mutex<VecDeque<KeyId>>,
     must_close: AtomicBool,
@@ -36,17 +35,15 @@ struct Usage {
 impl Connection {
     /// Creates the state of a new connection.
     pub fn new() -> Arc<Self> {
-        Self::accepted_at_port(0, false)
+        Self::accepted_at_port(0)
     }
 
-    /// `is_former_address` says that the listener is at an address from which the server has moved.
-    pub(super) fn accepted_at_port(port: u16, is_former_address: bool) -> Arc<Self> {
+    pub(super) fn accepted_at_port(port: u16) -> Arc<Self> {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let usage = Usage { requests_in_flight: 0, has_had_request: false, idle_since: Instant::now() };
         Arc::new(Self {
             number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
             port,
-            is_former_address,
             usage: Mutex::new(usage),
             authenticated_keys: Mutex::new(VecDeque::new()),
             must_close: AtomicBool::new(false),
@@ -62,12 +59,6 @@ impl Connection {
     /// The server port that accepted it.
     pub const fn port(&self) -> u16 {
         self.port
-    }
-
-    /// Whether it was accepted at an address from which the server has moved (see `Incoming::with_former`).
-    #[deprecated(since = "0.3.0", note = "use `port`")]
-    pub const fn is_at_former_address(&self) -> bool {
-        self.is_former_address
     }
 
     /// Records the start of a request, which is in progress until the returned guard is dropped. A connection that

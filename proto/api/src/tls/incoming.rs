@@ -140,30 +140,6 @@ impl Incoming {
         is_known_peer: IsKnownPeer,
         proxies: TrustedProxies,
     ) -> Self {
-        Self::build(listeners.map(|listener| (listener, false)), config, options, is_known_peer, proxies)
-    }
-
-    /// Accepts connections from `listener`, and from the listeners at the server's `former` addresses, where it ignores
-    /// client certificates. Peers that `is_known_peer` recognizes have reserved connection slots.
-    #[deprecated(since = "0.3.0", note = "use `of_listeners` and `Connection::port`")]
-    pub fn with_former(
-        listener: TcpListener,
-        former: Vec<TcpListener>,
-        config: Arc<ArcSwap<ServerConfig>>,
-        options: IncomingOptions,
-        is_known_peer: IsKnownPeer,
-    ) -> Self {
-        let listeners = former.into_iter().map(|former| (former, true)).chain([(listener, false)]);
-        Self::build(stream::iter(listeners), config, options, is_known_peer, TrustedProxies::default())
-    }
-
-    fn build(
-        listeners: impl Stream<Item = (TcpListener, bool)> + Send + 'static,
-        config: Arc<ArcSwap<ServerConfig>>,
-        options: IncomingOptions,
-        is_known_peer: IsKnownPeer,
-        proxies: TrustedProxies,
-    ) -> Self {
         let connections = ConnectionCounts {
             unknown_clients: ConcurrencyLimit::new(
                 options.max_connections_per_source,
@@ -173,10 +149,8 @@ impl Incoming {
             handshakes_in_progress: Arc::default(),
             refused_connections: Arc::default(),
         };
-        let sockets = listeners.flat_map_unordered(None, |(listener, is_former_address)| {
-            stream::poll_fn(move |context| {
-                listener.poll_accept(context).map(|socket| Some((socket, is_former_address)))
-            })
+        let sockets = listeners.flat_map_unordered(None, |listener| {
+            stream::poll_fn(move |context| listener.poll_accept(context).map(Some))
         });
         let acceptor = Acceptor {
             sockets: sockets.boxed(),
@@ -212,11 +186,8 @@ impl Stream for Incoming {
     }
 }
 
-/// A new connection, and whether its listener has a former address.
-type Accepted = (io::Result<(TcpStream, SocketAddr)>, bool);
-
 struct Acceptor {
-    sockets: BoxStream<'static, Accepted>,
+    sockets: BoxStream<'static, io::Result<(TcpStream, SocketAddr)>>,
     config: Arc<ArcSwap<ServerConfig>>,
     admission: Admission,
     proxies: TrustedProxies,
@@ -232,7 +203,6 @@ enum HandshakeProgress {
     ProxyHeaderRead {
         socket: TcpStream,
         client: SocketAddr,
-        is_former_address: bool,
     },
     Ready(Box<TlsStream>),
 }
@@ -279,16 +249,16 @@ impl Acceptor {
             tokio::select! {
                 Some(handshake) = self.handshakes.join_next() => match handshake {
                     Ok(Some(HandshakeProgress::Ready(stream))) => return *stream,
-                    Ok(Some(HandshakeProgress::ProxyHeaderRead { socket, client, is_former_address })) => {
-                        self.start_handshake(socket, client, is_former_address);
+                    Ok(Some(HandshakeProgress::ProxyHeaderRead { socket, client })) => {
+                        self.start_handshake(socket, client);
                     }
                     Ok(None) | Err(_) => {}
                 },
-                Some((accepted, is_former_address)) = self.sockets.next() => match accepted {
+                Some(accepted) = self.sockets.next() => match accepted {
                     Ok((socket, proxy)) if self.proxies.contains(proxy.ip()) => {
-                        self.read_proxy_header(socket, proxy, is_former_address)
+                        self.read_proxy_header(socket, proxy)
                     }
-                    Ok((socket, remote_addr)) => self.start_handshake(socket, remote_addr, is_former_address),
+                    Ok((socket, remote_addr)) => self.start_handshake(socket, remote_addr),
                     Err(error) if is_connection_error(&error) => {}
                     Err(error) => {
                         tracing::warn!(%error, "can't accept connections");
@@ -301,7 +271,7 @@ impl Acceptor {
 
     /// Reads the client's address from a trusted proxy. A proxy serves many clients, so no limit per source applies
     /// yet.
-    fn read_proxy_header(&mut self, mut socket: TcpStream, proxy: SocketAddr, is_former_address: bool) {
+    fn read_proxy_header(&mut self, mut socket: TcpStream, proxy: SocketAddr) {
         let warnings = Arc::clone(&self.admission.warning_throttles);
         self.spawn(proxy, usize::MAX, async move {
             let client = proxy_protocol::read_client_address(&mut socket).await.inspect_err(|error| {
@@ -309,18 +279,14 @@ impl Acceptor {
                     tracing::warn!(%proxy, %error, "refusing a load balancer's connection");
                 }
             })?;
-            Ok(HandshakeProgress::ProxyHeaderRead {
-                socket,
-                client: client.unwrap_or(proxy),
-                is_former_address,
-            })
+            Ok(HandshakeProgress::ProxyHeaderRead { socket, client: client.unwrap_or(proxy) })
         });
     }
 
-    fn start_handshake(&mut self, socket: TcpStream, remote_addr: SocketAddr, is_former_address: bool) {
+    fn start_handshake(&mut self, socket: TcpStream, remote_addr: SocketAddr) {
         let (config, admission) = (self.config.load_full(), self.admission.clone());
         self.spawn(remote_addr, admission.options.max_handshakes_per_source, async move {
-            let stream = accept_tls(socket, remote_addr, is_former_address, config, admission).await?;
+            let stream = accept_tls(socket, remote_addr, config, admission).await?;
             Ok(HandshakeProgress::Ready(Box::new(stream)))
         });
     }
@@ -404,7 +370,6 @@ impl Drop for HandshakeGuard {
 async fn accept_tls(
     socket: TcpStream,
     remote_addr: SocketAddr,
-    is_former_address: bool,
     config: Arc<ServerConfig>,
     admission: Admission,
 ) -> io::Result<TlsStream> {
@@ -418,7 +383,6 @@ async fn accept_tls(
     let stream = TlsAcceptor::from(config).accept(socket).await?;
     let client_certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let peer = client_certificate
-        .filter(|_| !is_former_address)
         .map(|certificate| PeerCertificate::from_der(certificate).map(Arc::new))
         .transpose()
         .map_err(|error: Error| io::Error::new(io::ErrorKind::InvalidData, error))?;
@@ -430,8 +394,7 @@ async fn accept_tls(
         idle_timeout: options.idle,
         next_check: Box::pin(sleep(options.first_request)),
     });
-    let info =
-        ConnectInfo { remote_addr, peer, connection: Connection::accepted_at_port(port, is_former_address) };
+    let info = ConnectInfo { remote_addr, peer, connection: Connection::accepted_at_port(port) };
     let stream =
         TaskYieldingReader::new(stream, if idle_timer.is_some() { READ_BUDGET_BYTES } else { usize::MAX });
     Ok(TlsStream { stream, info, idle_timer, _slot: slot })

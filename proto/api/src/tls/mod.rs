@@ -36,7 +36,6 @@ mod concurrency;
 mod config;
 mod connection;
 mod credentials;
-mod deprecated;
 mod http_proxy;
 mod incoming;
 mod log_throttle;
@@ -54,33 +53,7 @@ pub use concurrency::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, Conne
 pub use config::{ExpectedPeer, client_config, server_config};
 pub use connection::{Connection, InFlightRequestGuard};
 pub use credentials::{Credentials, CredentialsError};
-#[allow(deprecated)]
-pub use deprecated::{EncodedGrpcError, LoadShedder};
 pub use http_proxy::HttpProxy;
 pub use incoming::{ConnectInfo, Incoming, IncomingOptions, IsKnownPeer, TlsStream};
 pub use peer::{Error, PeerCertificate};
 pub use proxy_protocol::TrustedProxies;
-
-// The names of version 0.1.0.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `IsKnownPeer`")]
-pub type Known = IsKnownPeer;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `ConnectionCounts`")]
-pub type Connections = ConnectionCounts;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `ConcurrencyPermit`")]
-pub type Place<K> = ConcurrencyPermit<K>;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `ConcurrencyLimit`")]
-pub type Places<K> = ConcurrencyLimit<K>;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `ClientIpPrefix`")]
-pub type Source = ClientIpPrefix;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `InFlightRequestGuard`")]
-pub type UnderWay = InFlightRequestGuard;
-// Not a type alias, through which programs could not import the variants.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `ExpectedPeer`")]
-pub use self::ExpectedPeer as Pin;

@@ -8,7 +8,6 @@
     reason = "a test stops at the first surprise"
 )]
 
-mod deprecated;
 mod proxies;
 
 use std::sync::Arc;
@@ -463,26 +462,6 @@ async fn a_channel_says_why_it_cannot_connect_and_tries_again() {
     let status = client.get_node(GetNodeRequest {}).await.unwrap_err();
     assert!(matches!(connect_error(&status), Some(ConnectError::Tcp { .. })), "{status:?}");
     assert!(status.message().contains("TCP: "), "{status:?}");
-}
-
-#[tokio::test]
-#[allow(deprecated, reason = "released programs call them")]
-async fn former_addresses_ignore_client_certificates() {
-    let bind = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (current, former) = (bind().await, bind().await);
-    let [first, second]: [Target; 2] =
-        [&current, &former].map(|listener| listener.local_addr().unwrap().to_string().parse().unwrap());
-    let config = Arc::new(ArcSwap::new(server_config(&credentials(MEMBER)).unwrap()));
-    let (options, known) = (IncomingOptions::default(), Arc::new(|_: &PeerCertificate| true));
-    let incoming = Incoming::with_former(current, vec![former], Arc::clone(&config), options, known);
-    let callers = serve(incoming);
-    let mut server = Server { target: first.clone(), config, callers };
-    for (target, is_former) in [(first, false), (second, true)] {
-        server.target = target;
-        server.call(client_config(pin(MEMBER), Some(&credentials(OTHER))).unwrap()).await.unwrap();
-        let caller = server.caller().await;
-        assert_eq!((caller.connection.is_at_former_address(), caller.peer.is_none()), (is_former, is_former));
-    }
 }
 
 #[tokio::test]

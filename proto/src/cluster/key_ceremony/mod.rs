@@ -98,34 +98,6 @@ use crate::crypto::cose::{Payload, Signed};
 use crate::crypto::threshold_signing::Token;
 use crate::encoding::ids::KeyId;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{
-    AcceptedDealersVote as Qualified, AttemptContext as Context, BadShareComplaint as Complaint,
-    BeginAttempt as Begin, CeremonyOutput as Outcome, DisputedShareReveal as Opening, JoinAttempt as Join,
-    KeyGenerationProgress as Progress, KeyShareDealing as Dealing, KeyShareProof as Proof,
-    MessageRejection as Refusal, MisbehaviorKind as Offence, ShareCheckReport as Report,
-};
-
-// The names of version 0.1.0.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `AwaitedMessage`")]
-pub type Awaited = AwaitedMessage;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `MemberSecrets`")]
-pub type Kept = MemberSecrets;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `Misbehavior`")]
-pub type Misdeed = Misbehavior;
-// Not a type alias, through which programs could not import the variants.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `AttemptFailure`")]
-pub use self::AttemptFailure as Dead;
-// Not a type alias, through which programs could not import the variants.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `MemberError`")]
-pub use self::MemberError as Lost;
-
 /// By how much an attempt's number may exceed the previous one. A gap is allowed because a member may have missed begin
 /// messages, and limited so that no message can exhaust the numbers.
 const MAX_ATTEMPT_GAP: u32 = 100;

@@ -67,14 +67,6 @@ pub use seal::{DecryptionPolicy, Salt, SealParameters, Sealed, content_commitmen
 use crate::crypto::key_encryption;
 use crate::encoding::ids::{Digest, ExchangeId};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{DecryptionPolicy as Access, MalformedContent as Garbage, SealParameters as Sealing};
-
-// The released name, which programs may use.
-#[doc(hidden)]
-pub use self::DecryptedMail as Opened;
-
 /// Why a sealed mail is refused, does not open, or could not be made.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -53,13 +53,6 @@ pub(crate) use resharing::interpolate;
 pub use resharing::{reshared_commitment, reshared_share};
 pub use secret_sharing::{BivariateCommitment, Polynomial, PolynomialRow, sum_of_commitments, sum_of_rows};
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{
-    BivariateCommitment as DealingCommitment, PolynomialCommitment as Commitment, PolynomialRow as Row,
-    SignatureShare as Share,
-};
-
 /// The ciphersuite's domain separation tag.
 pub(crate) const CIPHERSUITE: &[u8] = b"BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_";
 

@@ -44,31 +44,6 @@ pub use record::{
 pub use verdict::VerdictRecord;
 pub use verifier::Verifier;
 
-// The released names, which programs may use.
-#[doc(hidden)]
-pub use self::{
-    CheckKind as Check, FileTrailer as End, InvalidThresholdSignature as InvalidToken,
-    PendingSignatures as Tokens, PendingSignatures as PendingTokens, RecordCounts as Counts,
-    VerificationResult as Verified, VoteRecord as Ballot,
-};
-
-// The names of version 0.1.0.
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `VerdictEvidence`")]
-pub type Kept = VerdictEvidence;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `RawVerdictEvidence`")]
-pub type Unparsed<'b> = RawVerdictEvidence<'b>;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `PositionInLog`")]
-pub type Mark = PositionInLog;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `InvalidThresholdSignature`")]
-pub type Refused = InvalidThresholdSignature;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "renamed to `SignedRoot`")]
-pub type Vouched = SignedRoot;
-
 /// Key 0 of the header.
 pub const TAG: &str = "fairpost/evidence-log/v1";
 

@@ -37,7 +37,7 @@ fn resharing_files(cluster: &Cluster) -> Vec<PathBuf> {
 #[ignore = "system: slow"]
 async fn only_one_of_two_concurrent_changes_takes_effect() {
     let folder = tempfile::tempdir().unwrap();
-    fairpost::ca::init(folder.path(), "Next CA", fairpost::now()).unwrap();
+    fairpost::ca::Ca::new(folder.path()).init("Next CA", &[], fairpost::now()).unwrap();
     let authority = folder.path().join("ca.crt").display().to_string();
     // The second change leads either to the same view with other shares, or to another view. Without another lifetime,
     // two refreshes within one second would be the same change.

@@ -9,7 +9,7 @@ use fairpost_api::tls::ChannelOptions;
 use fairpost_api::v1::EndEpochRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_node::config::Config;
-use fairpost_node::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use fairpost_node::reconfiguration::epoch_files::EpochFilePaths;
 use fairpost_ops::operator::OperatorCredentials;
 use fairpost_ops::{operator, reconfiguration};
 use fairpost_proto::cert_chain::key_id;
@@ -19,6 +19,7 @@ use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
 use fairpost_tests::{
     Cluster, Parties, Settings, ctl, eventually, open, parse_epoch_start, prove, test_mail,
 };
+use fairpost_witness::epoch::next_view::ClusterSignedConfig;
 use tonic::Code;
 
 use super::{HOUR, approved_refresh, end_request, reshare_with_log};

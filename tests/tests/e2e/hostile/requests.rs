@@ -1,7 +1,8 @@
 //! Tests that no invalid request for an exchange can decide it.
 
+use fairpost::ca::Ca;
 use fairpost::identity::Identity;
-use fairpost::{ca, sealed_mail::SealedMail};
+use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{PartyRequest, State};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};
@@ -38,7 +39,7 @@ pub(super) async fn bad_input_is_refused_and_the_exchange_stays_undecided(
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap().bytes().to_vec();
     let foreign_ca = tempfile::tempdir().unwrap();
-    ca::init(foreign_ca.path(), "Another CA", fairpost::now()).unwrap();
+    Ca::new(foreign_ca.path()).init("Another CA", &[], fairpost::now()).unwrap();
     let stranger =
         certified_identity(&cluster.ca_directory(), "stranger@example.org", 365, fairpost::now()).unwrap();
     let nodes = (0..4).map(|node| cluster.channel(node).unwrap()).collect();
@@ -338,7 +339,9 @@ impl AttackedExchange<'_> {
         let recipient = |ca: &std::path::Path, days, at: Timestamp| {
             let mut identity = Identity::load(&file).unwrap();
             let request = identity.request_csr().unwrap();
-            identity.install(&ca::issue(ca, identity.address(), &request, days, at).unwrap(), at).unwrap();
+            identity
+                .install(&Ca::new(ca).issue_for_request(identity.address(), &request, days, at).unwrap(), at)
+                .unwrap();
             identity
         };
         let past = Timestamp::from_seconds(fairpost::now().seconds() - 3 * DAY).unwrap();

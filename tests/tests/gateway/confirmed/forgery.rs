@@ -17,7 +17,7 @@ fn generate_identity(address: &str) -> Identity {
 }
 
 fn certify(mut identity: Identity, ca: &str, role: Role<'_>) -> Identity {
-    let (ca, now) = (Ca { folder: ca.as_ref(), hsm: None }, fairpost::now());
+    let (ca, now) = (Ca::new(ca.as_ref()), fairpost::now());
     identity
         .install(&ca.issue(identity.address(), &identity.verifying_key(), role, 30, now).unwrap(), now)
         .unwrap();

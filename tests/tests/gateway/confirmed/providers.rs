@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use fairpost::ca::{self, Ca};
+use fairpost::ca::Ca;
 use fairpost::identification::TrustedCa;
 use fairpost::{delivery_certificate, file_import};
 use fairpost_proto::ids::Digest;
@@ -75,10 +75,9 @@ impl Providers {
         // The first two providers get CAs as version 0.3.0 created them, without operator IDs.
         for name in ["first/ca", "first/recipient-ca", "second/ca", "second/recipient-ca"] {
             let directory = self.directory.path().join(name);
-            let new = TrustedCa::new(&Ca { folder: &directory, hsm: None }.anchor().unwrap(), &[]);
+            let new = TrustedCa::new(&Ca::new(&directory).anchor().unwrap(), &[]);
             fs::remove_dir_all(&directory).unwrap();
-            ca::init_for_domains(&directory, &new.name, &new.domains.unwrap_or_default(), fairpost::now())
-                .unwrap();
+            Ca::new(&directory).init(&new.name, &new.domains.unwrap_or_default(), fairpost::now()).unwrap();
         }
     }
 
@@ -152,7 +151,7 @@ impl Providers {
     }
 
     pub(super) fn fingerprint(&self, ca: &str) -> String {
-        Digest::of(Ca { folder: self.path(ca).as_ref(), hsm: None }.anchor().unwrap().der()).to_string()
+        Digest::of(Ca::new(self.path(ca).as_ref()).anchor().unwrap().der()).to_string()
     }
 
     pub(super) fn command(&self, program: &Path, arguments: &[&str]) -> Output {

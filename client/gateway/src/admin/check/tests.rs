@@ -1,6 +1,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use fairpost::ca;
+use fairpost::ca::Ca;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
@@ -363,7 +364,7 @@ async fn an_authority_that_no_cluster_knows_is_found() {
     );
     let authority = provider.folder.path().join("ca");
     std::fs::remove_dir_all(&authority).unwrap();
-    ca::init(&authority, "Another CA", fairpost::now()).unwrap();
+    Ca::new(&authority).init("Another CA", &[], fairpost::now()).unwrap();
     let checks = run_check().await;
     assert_eq!(level(&checks, name), Severity::Failure, "{checks:#?}");
 }

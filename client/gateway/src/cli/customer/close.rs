@@ -3,11 +3,11 @@
 use anyhow::{bail, ensure};
 use clap::Args;
 use fairpost::Timestamp;
-use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::encryption_at_rest::StorageCipher;
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::{AddressOrDomain, parse_time};
-use fairpost_gateway::store::closed_accounts::Closing;
+use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::encryption_at_rest::StorageCipher;
+use fairpost_gateway::storage::store::closed_accounts::Closing;
 use serde::Serialize;
 
 use super::{JSON_VERSION, chain_pem};

@@ -2,11 +2,12 @@
 
 use anyhow::ensure;
 use clap::Args;
-use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::config::Config;
+use fairpost_gateway::delivery::gateway::Gateway;
+use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::AddressOrDomain;
-use fairpost_gateway::store::personal_data_erasure::PersonalData;
-use fairpost_gateway::{Config, Gateway};
+use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::store::personal_data_erasure::PersonalData;
 use serde::Serialize;
 
 use super::JSON_VERSION;

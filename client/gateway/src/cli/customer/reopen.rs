@@ -2,9 +2,9 @@
 
 use anyhow::{bail, ensure};
 use clap::Args;
-use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::AddressOrDomain;
+use fairpost_gateway::services::journal::Action;
 
 use crate::cli::output::print;
 use crate::cli::{ConfigArgs, Exit, block_on, mail};

@@ -5,8 +5,8 @@ use std::io::Write as _;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use fairpost::{Address, address};
-use fairpost_gateway::Gateway;
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::delivery::gateway::Gateway;
+use fairpost_gateway::services::journal::Action;
 
 use super::{chain_pem, no_identity_message};
 use crate::cli::output::print;

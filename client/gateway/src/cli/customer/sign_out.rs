@@ -1,9 +1,9 @@
 //! `fairpost-gateway customer sign-out`.
 
 use clap::Args;
-use fairpost_gateway::Gateway;
-use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::journal::Action;
+use fairpost_gateway::delivery::gateway::Gateway;
+use fairpost_gateway::frontends::api::keys::read_owner;
+use fairpost_gateway::services::journal::Action;
 
 use crate::cli::output::print;
 use crate::cli::{ConfigArgs, Exit, block_on};

@@ -53,8 +53,6 @@ pub(super) fn or_error_page(context: &MailPageContext, result: Result<Response, 
         Err(ReadError::Mail(DecryptMailError::FileLost)) => storage_error_page(context),
         Err(ReadError::Mail(DecryptMailError::Fraud)) => {
             tracing::warn!(
-                // Released versions log under this target, so it stays.
-                target: "fairpost_gateway::frontends::pickup_pages::read_mail",
                 exchange = context.delivery.exchange,
                 "sender fraud: the decrypted content differs from what the sender signed"
             );

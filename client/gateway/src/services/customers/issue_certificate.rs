@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use fairpost::ca::{Ca, Role};
 use fairpost::certificates::CertificateBundle;
 use fairpost::{Address, Identity, Span, Timestamp, address, ca};
 use fairpost_proto::cert_chain::{Anchor, Chain};
@@ -66,7 +67,7 @@ impl IdentityIssuer {
     /// Whether the configured CA is on this machine, and outlasts the identity's certificate by more than a day, the
     /// unit of validity.
     pub(super) fn can_extend_validity(&self, identity: &Identity) -> bool {
-        let Ok(anchor) = (ca::Ca { folder: &self.ca_directory, hsm: None }).anchor() else { return false };
+        let Ok(anchor) = Ca::new(&self.ca_directory).anchor() else { return false };
         identity.chain().is_ok_and(|chain| chain.not_after().plus(DAY) < anchor.not_after())
     }
 
@@ -139,8 +140,7 @@ impl IdentityIssuer {
         }
 
         let validity_days = whole_days(self.max_mail_lifetime) + EXTRA_VALIDITY_DAYS;
-        let issue =
-            |days| user_certificate_ca::issue(&self.ca_directory, identity, ca::Role::User, days, now);
+        let issue = |days| user_certificate_ca::issue(&self.ca_directory, identity, Role::User, days, now);
         let result = match issue(validity_days) {
             // The CA expires earlier, and no certificate can outlast its issuer.
             Err(ca::Error::Days { not_after, .. }) => {

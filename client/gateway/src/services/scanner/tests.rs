@@ -9,11 +9,12 @@ use rand::Rng as _;
 use sha2::{Digest as _, Sha256};
 
 use super::*;
+use crate::config::Config;
 use crate::delivery::certify_mail::SubmissionRejection;
+use crate::delivery::gateway::Gateway;
 use crate::delivery::health;
 use crate::testing::mime::{base64_part, cms, multipart, part, tnef};
 use crate::testing::{Provider, seeded_rng, submit};
-use crate::{Config, Gateway};
 
 const LIMITS: &str = "MaxFileSize 1M\nMaxScanSize 4M\nStreamMaxLength 3M\n";
 

@@ -85,7 +85,7 @@ pub fn create_for(
     });
     let settings = settings.transpose()?;
     let key = settings.as_ref().map(open_hsm_key).transpose()?;
-    let ca = Ca { folder: directory, hsm: key.as_ref() };
+    let ca = Ca::new(directory).with_hsm(key.as_ref());
     // Remove the empty directory after a failure, since `fairpost-gateway init` would refuse to overwrite it.
     ca.init_for_operator(operator, name, &domains, fairpost::now())
         .inspect_err(|_| drop(fs::remove_dir(directory)))?;
@@ -131,7 +131,7 @@ pub(crate) fn issue(
         source: std::io::Error::other(format!("{error:#}")),
     };
     let hsm = hsm_key(directory).map_err(to_io_error)?;
-    let result = Ca { folder: directory, hsm: hsm.as_deref() }.issue(
+    let result = Ca::new(directory).with_hsm(hsm.as_deref()).issue(
         owner.address(),
         &owner.verifying_key(),
         role,

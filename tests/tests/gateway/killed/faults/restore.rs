@@ -44,7 +44,7 @@ impl FaultyProvider {
     /// Has the cluster replace the provider's CA, and configures the new one.
     pub(crate) async fn replace_ca(&mut self) {
         let (old_ca, new_ca) = (self.inner.cluster.ca_directory(), self.directory.path().join("next-ca"));
-        fairpost::ca::init(&new_ca, "Next CA", self.now()).unwrap();
+        fairpost::ca::Ca::new(&new_ca).init("Next CA", &[], self.now()).unwrap();
         let [old, new] = [&old_ca, &new_ca].map(|ca| ca.join("ca.crt").display().to_string());
         wait_for_epoch_start(
             &self.inner.cluster.reconfigure(&["authority", "remove", &old, "--with", &new]).await.unwrap(),

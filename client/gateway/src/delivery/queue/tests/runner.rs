@@ -83,7 +83,7 @@ async fn busy_workers_leave_room_for_awaited_tasks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_relays_rate_delays_only_bulk_mails() {
     let (mut queue, first) = super::fixture::QueueGateway::with_sent_mail("", "").await;
-    let mut config = crate::Config::clone(&queue.gateway.config);
+    let mut config = crate::config::Config::clone(&queue.gateway.config);
     config.relay.mails_per_minute = Some(std::num::NonZeroU32::MIN);
     queue.gateway = Gateway::open(config).await.unwrap();
     for number in 0..12 {

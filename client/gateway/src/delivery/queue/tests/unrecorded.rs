@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use fairpost::{SealedMail, ca};
+use fairpost::SealedMail;
+use fairpost::ca::Ca;
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::{MockCluster, certified};
 
@@ -89,7 +90,7 @@ async fn both_parties_learn_of_a_missing_record() {
             "former CA" => {
                 queue.gateway.customers.replace(&mail.sender).await.unwrap();
                 std::fs::remove_dir_all(&directory).unwrap();
-                ca::init(&directory, "Next CA", fairpost::now()).unwrap();
+                Ca::new(&directory).init("Next CA", &[], fairpost::now()).unwrap();
             }
             _ => _ = queue.accept(&mail).await,
         }
@@ -121,8 +122,7 @@ async fn former_cas_are_distinguished_from_other_providers() {
     for (operator, is_own) in [("post.example", true), ("other.example", false)] {
         let answering_ca = directory.path().join(operator);
         create(&answering_ca, operator);
-        let cluster =
-            MockCluster::trusting(vec![ca::Ca { folder: &answering_ca, hsm: None }.anchor().unwrap()]);
+        let cluster = MockCluster::trusting(vec![Ca::new(&answering_ca).anchor().unwrap()]);
         let mut queue = QueueGateway::with_cluster(cluster, [Honest; 4], 86_400, usize::MAX).await;
         create(&queue.gateway.config.authority.with_file_name("pickup-ca"), "post.example");
         let mail = queue.submit(&PICKUP.replace("'ca'", "'pickup-ca'"), "").await;

@@ -11,11 +11,12 @@ use super::answers::PICKUP;
 use super::evidence::days_later;
 use super::fixture::QueueGateway;
 use crate::admin::{backup, run};
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup;
 use crate::model::{Mail, Stage};
 use crate::storage::store::schema::{CURRENT, NewerSchema, apply_next};
 use crate::testing::{Provider, postgres, send};
-use crate::{Config, Gateway};
 
 const NEXT_MIGRATION: &str = "ALTER TABLE mails ADD COLUMN paper BIGINT NOT NULL DEFAULT 0; \
     ALTER TABLE deliveries ADD COLUMN paper TEXT; ALTER TABLE timeline ADD COLUMN paper TEXT; \

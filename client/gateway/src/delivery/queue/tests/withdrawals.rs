@@ -115,7 +115,7 @@ async fn a_closed_accounts_recipient_can_still_accept() {
 async fn an_inactive_domains_notifications_wait() {
     let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
     let active = queue.gateway.clone();
-    let mut inactive = crate::Gateway::clone(&active);
+    let mut inactive = crate::delivery::gateway::Gateway::clone(&active);
     std::sync::Arc::make_mut(&mut inactive.config).deactivate_customers(vec!["example.org".to_owned()]);
     queue.gateway = inactive.into();
     assert!(queue.accept(&mail).await.contains(TEXT));

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use super::ApiGateway;
 use super::idempotency::{new_mail, send};
 use crate::admin::backup;
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
 use crate::frontends::api::keys;
 use crate::testing::postgres::Server;
 use crate::testing::{Provider, address, send as certify, submit};
-use crate::{Config, Gateway};
 
 const DOMAIN: &str = "firm.example";
 const CLERK: &str = "clerk@firm.example";

@@ -245,5 +245,5 @@ async fn no_setting_turns_on_the_demo() {
     assert_eq!(api.post(&format!("/mails/{id}/accept"), &json!({})).await.status, 404);
     let path = api.gateway.config.path();
     std::fs::write(path, format!("is_demo = true\n{}", std::fs::read_to_string(path).unwrap())).unwrap();
-    assert!(crate::Config::read(path).unwrap_err().to_string().contains("is_demo"));
+    assert!(crate::config::Config::read(path).unwrap_err().to_string().contains("is_demo"));
 }
