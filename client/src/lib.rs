@@ -101,7 +101,7 @@ mod messages;
 mod pki;
 pub mod seal;
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 pub use self::commands::interrupt;
 #[cfg(feature = "cli")]
@@ -137,6 +137,5 @@ pub use trust::Trust;
 
 /// The current time, from the system clock.
 pub fn now() -> Timestamp {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).ok().and_then(Timestamp::from_millis).unwrap_or(Timestamp::EPOCH)
+    Timestamp::from_system_time(SystemTime::now())
 }

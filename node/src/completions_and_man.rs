@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory as _};
-use fairpost_api::completions_and_man::{Shell, completions, man_pages};
+use fairpost_common::completions_and_man::{Shell, completions, man_pages};
 
 use crate::Arguments;
 

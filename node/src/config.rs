@@ -13,8 +13,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use fairpost_api::container_environment;
 use fairpost_api::tls::TrustedProxies;
+use fairpost_common::container_environment;
 use fairpost_proto::armor;
 use fairpost_proto::ids::KeyId;
 use figment::Figment;

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-use fairpost_api::help_examples;
+use fairpost_common::help_examples;
 use fairpost_node::config::{Config, Telemetry};
 use fairpost_node::consensus;
 use fairpost_node::host::log_output::{self, LogLayer};

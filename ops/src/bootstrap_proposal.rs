@@ -9,8 +9,8 @@ use ed25519_dalek::{SigningKey, VerifyingKey};
 use fairpost::certificates::CertificateBundle;
 use fairpost::file_import;
 use fairpost::identification::TrustedCa;
+use fairpost_common::atomic_file;
 use fairpost_node::config::{Raft, parse_key_id};
-use fairpost_node::keys::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
 use fairpost_proto::cert_chain::{Anchor, key_id};
@@ -278,7 +278,6 @@ mod tests {
     use fairpost::ca::Ca;
 
     use super::*;
-    use crate::operator;
 
     #[test]
     fn all_authorities_in_a_file_count_and_a_file_that_is_too_long_is_refused() {
@@ -286,7 +285,7 @@ mod tests {
         let mut both = String::new();
         for name in ["One", "Other"] {
             let folder = folder.path().join(name);
-            Ca::new(&folder).init(name, &[], operator::now()).unwrap();
+            Ca::new(&folder).init(name, &[], fairpost::now()).unwrap();
             both.push_str(&fs::read_to_string(folder.join("ca.crt")).unwrap());
         }
         let path = folder.path().join("both.crt");

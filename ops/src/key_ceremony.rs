@@ -14,6 +14,7 @@ use fairpost_api::v1::ceremony_client::CeremonyClient;
 use fairpost_api::v1::{
     CeremonyProgress, CeremonyStep, GetProgressRequest, GetTranscriptRequest, SubmitRequest,
 };
+use fairpost_common::text::printable;
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::Member;
@@ -30,7 +31,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::member_timeout::member_timeout;
-use crate::misbehavior::printable;
 use crate::operator::{self, OperatorCredentials};
 use crate::status::explain;
 

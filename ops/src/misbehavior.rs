@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use fairpost_api::v1::{
     Blames, ClearBlameRequest, GetBlamesRequest, GetRefusalsRequest, Refusal as RefusalMessage,
 };
+use fairpost_common::text::printable;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::misconduct::{self, Culprit, Misconduct};
@@ -294,11 +295,6 @@ fn display_name(name: &str, identity: &[u8]) -> String {
         return printable(name);
     }
     KeyId::from_slice(identity).map_or_else(|| hex::encode(identity), |key| key.to_string())
-}
-
-/// Replaces control characters, so that text from a node cannot manipulate the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    text.chars().map(|char| if char.is_control() { '?' } else { char }).collect()
 }
 
 fn format_time(millis: u64) -> String {

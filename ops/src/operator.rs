@@ -3,7 +3,6 @@
 //! Identity key files are PKCS #8 in PEM (RFC 8410, RFC 7468), in the version that `openssl pkey` also reads.
 
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
@@ -13,7 +12,6 @@ use fairpost_api::tls::{
 };
 use fairpost_node::keys::{self, read_private_pem, write_private};
 use fairpost_proto::cluster_config::Member;
-use fairpost_proto::ids::Timestamp;
 use tonic::transport::Channel;
 use zeroize::Zeroize as _;
 
@@ -51,7 +49,7 @@ impl OperatorCredentials {
     /// Creates credentials from the private key in the file `key`.
     pub fn open(key: &Path) -> Result<Self, Error> {
         let identity = read_key(key)?;
-        Ok(Self { credentials: Credentials::generate(&identity, &[], now())? })
+        Ok(Self { credentials: Credentials::generate(&identity, &[], fairpost::now())? })
     }
 
     /// A channel that is pinned to `member`'s identity key. It connects on first use.
@@ -78,17 +76,6 @@ pub fn write_key(path: &Path, key: &SigningKey) -> Result<(), Error> {
     let pem = pair.to_pkcs8_pem(LineEnding::LF);
     pair.secret_key.zeroize();
     Ok(write_private(path, &pem.map_err(|source| Error::Key { path: path.to_owned(), source })?)?)
-}
-
-/// The current time on this machine's clock.
-pub fn now() -> Timestamp {
-    timestamp(SystemTime::now())
-}
-
-/// Converts a system time, falling back to the Unix epoch if it is out of range.
-pub(crate) fn timestamp(time: SystemTime) -> Timestamp {
-    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).ok().and_then(Timestamp::from_millis).unwrap_or(Timestamp::EPOCH)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::{fs, io};
 
 use fairpost_api::v1::storage_client::StorageClient;
 use fairpost_api::v1::{GetStorageStatusRequest, StartScrubRequest, StorageStatus};
+use fairpost_common::text::printable;
 use fairpost_node::config::Config;
 use fairpost_node::store::{self, DatabaseKind, PastEpochStore, damage};
 use fairpost_proto::cluster_config::Member;
@@ -23,7 +24,6 @@ use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::doctor::{Finding, Severity};
 use crate::local_servers::as_member;
 use crate::member_timeout::member_timeout;
-use crate::misbehavior::printable;
 use crate::status::explain;
 use crate::{local_servers, settings};
 
@@ -308,7 +308,7 @@ pub fn abandon_history(config: &Path) -> Result<Vec<PathBuf>, RebuildError> {
         damage::copies_in(&data)?.into_iter().filter(|(name, _)| name.starts_with("history"));
     let rename = |(_, path): (String, PathBuf)| {
         let mut new_path = path.clone().into_os_string();
-        new_path.push(format!(".abandoned-{}", crate::operator::now().seconds()));
+        new_path.push(format!(".abandoned-{}", fairpost::now().seconds()));
         fs::rename(&path, &new_path).map_err(|source| RebuildError::Rename { path, source })?;
         Ok(new_path.into())
     };

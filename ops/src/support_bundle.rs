@@ -23,15 +23,17 @@
 mod redaction;
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairpost_api::v1::GetMetricsRequest;
+use fairpost_common::atomic_file;
 use fairpost_node::config::Config;
 use fairpost_node::reconfiguration::directory_layout::LaterEpochs;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
+use tempfile::NamedTempFile;
 
 use crate::cluster::OperatorKeyRejected;
 use crate::doctor::CheckTargets;
@@ -189,12 +191,10 @@ fn tail(path: &Path) -> Result<String, Error> {
 /// A tar file that gets its final name only when it is complete.
 struct Archive {
     out: PathBuf,
-    partial_path: PathBuf,
-    builder: tar::Builder<File>,
+    builder: tar::Builder<NamedTempFile>,
     time: Timestamp,
     redaction: RedactionRules,
     file_names: Vec<String>,
-    is_finished: bool,
 }
 
 impl Archive {
@@ -202,21 +202,10 @@ impl Archive {
         if out.exists() {
             return Err(Error::Exists { path: out.to_owned() });
         }
-        let mut partial_path = out.as_os_str().to_owned();
-        partial_path.push(".part");
-        let partial_path = PathBuf::from(partial_path);
-        let file =
-            File::create(&partial_path).map_err(|source| Error::Io { path: partial_path.clone(), source })?;
+        let file = atomic_file::create_temporary(out)
+            .map_err(|source| Error::Io { path: out.to_owned(), source })?;
         let builder = tar::Builder::new(file);
-        Ok(Self {
-            out: out.to_owned(),
-            partial_path,
-            builder,
-            time,
-            redaction,
-            file_names: vec![],
-            is_finished: false,
-        })
+        Ok(Self { out: out.to_owned(), builder, time, redaction, file_names: vec![] })
     }
 
     fn io_error(&self, source: io::Error) -> Error {
@@ -246,24 +235,11 @@ impl Archive {
         Ok(())
     }
 
-    fn finish(mut self) -> Result<Vec<String>, Error> {
-        let finished = self.builder.finish().and_then(|()| {
-            let file = self.builder.get_mut();
-            file.flush()?;
-            file.sync_all()
-        });
-        finished.map_err(|source| self.io_error(source))?;
-        fs::rename(&self.partial_path, &self.out).map_err(|source| self.io_error(source))?;
-        self.is_finished = true;
-        Ok(std::mem::take(&mut self.file_names))
-    }
-}
-
-impl Drop for Archive {
-    fn drop(&mut self) {
-        if !self.is_finished {
-            let _ = fs::remove_file(&self.partial_path);
-        }
+    fn finish(self) -> Result<Vec<String>, Error> {
+        let Self { out, builder, file_names, .. } = self;
+        let persisted = builder.into_inner().and_then(|file| atomic_file::persist(file, &out));
+        persisted.map_err(|source| Error::Io { path: out, source })?;
+        Ok(file_names)
     }
 }
 

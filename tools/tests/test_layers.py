@@ -24,6 +24,7 @@ WORKSPACE = {
     **{f"node/src/{path.stem}.rs": "" for path in (TOOLS.parent / "node/src").iterdir()},
     **{f"{crate}/src/lib.rs": "" for crate in ("node/witness", "ops", "tests")},
     **{f"{crate}/Cargo.toml": "[dependencies]\n" for crate in ("node/witness", "client/mime", "tests/fixtures")},
+    "proto/common/Cargo.toml": "[dependencies]\n",
     f"{FRONT}/mod.rs": "",
     "node/Cargo.toml": '[dependencies]\nrocksdb = "1"\n',
     "Cargo.toml": '[workspace.dependencies]\nfairpost-node = { path = "node" }\n',

@@ -9,6 +9,7 @@ use fairpost_api::tls::connect_error;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{GetNodeRequest, PartyRequest};
+use fairpost_common::text::excerpt;
 use fairpost_proto::request::{self, Method};
 use fairpost_proto::trust::Trust;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
@@ -414,7 +415,7 @@ pub(super) fn classify_status(status: &Status) -> UnverifiableResponse {
     if connect_error(status).is_some() {
         return UnverifiableResponse::Failed(FailureKind::Unreachable, status.message().to_owned());
     }
-    let message = sanitize(status.message());
+    let message = excerpt(status.message(), MAX_MESSAGE_CHARS);
     // A status with a source comes from the local transport, not from the server.
     if status.source().is_some() {
         let kind = match status.code() {
@@ -426,7 +427,8 @@ pub(super) fn classify_status(status: &Status) -> UnverifiableResponse {
     match status.code() {
         Code::InvalidArgument | Code::PermissionDenied | Code::FailedPrecondition => {
             let info = status.get_details_error_info();
-            let reason = Reason::parse(info.map(|info| sanitize(&info.reason)).unwrap_or_default());
+            let reason =
+                Reason::parse(info.map(|info| excerpt(&info.reason, MAX_MESSAGE_CHARS)).unwrap_or_default());
             // This rejection means the same as an "undecided" response, so it needs as many servers.
             if reason == Reason::Undecided {
                 return UnverifiableResponse::Undecided;
@@ -440,11 +442,6 @@ pub(super) fn classify_status(status: &Status) -> UnverifiableResponse {
         Code::ResourceExhausted => UnverifiableResponse::Failed(FailureKind::Overloaded, message),
         code => UnverifiableResponse::Failed(FailureKind::Broken, format!("{code:?}: {message}")),
     }
-}
-
-/// Sanitizes a server's message for display: removes control characters and truncates it.
-fn sanitize(message: &str) -> String {
-    message.chars().filter(|char| !char.is_control()).take(MAX_MESSAGE_CHARS).collect()
 }
 
 /// The delay that a server requests before a retry, or zero if it requests none. It is capped, so that adding it to a
@@ -504,7 +501,7 @@ mod tests {
                 UnverifiableResponse::Rejected(rejection) => rejection.message,
                 UnverifiableResponse::Undecided => panic!("{status:?}"),
             };
-            assert!(sanitized.contains("[2Jnoä") && !sanitized.contains(char::is_control), "{sanitized:?}");
+            assert!(sanitized.contains("no  ä") && !sanitized.contains(char::is_control), "{sanitized:?}");
             assert!(sanitized.chars().count() <= MAX_MESSAGE_CHARS + "Internal: ".len(), "{sanitized:?}");
         }
     }

@@ -105,7 +105,7 @@ fn lock(directory: &Path, name: &str) -> anyhow::Result<File> {
     let path = directory.join(format!("{name}.lock"));
     let is_new = !path.try_exists()?;
     ensure!(
-        !is_new || fairpost_api::container_environment::first_entry(directory)?.is_none(),
+        !is_new || fairpost_common::container_environment::first_entry(directory)?.is_none(),
         "the directory is not empty, and this command has not made it: choose another one"
     );
     let file = File::create(path)?;

@@ -11,7 +11,7 @@ use std::io::{self, Read, Seek};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use fairpost_api::secret_files::directory_of;
+use fairpost_common::directories::directory_of;
 use fairpost_proto::proof_of_posting::PostingProof;
 
 use super::content_proof::copy_and_hash;

@@ -3,7 +3,6 @@
 //! May use: nothing else.
 
 pub(crate) mod der;
-pub(crate) mod escape_control_characters;
 pub mod pem;
 pub(crate) mod proof_head;
 pub mod secret_file;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fairpost_common::text::printable;
 use fairpost_proto::armor;
 use zeroize::Zeroizing;
 
@@ -68,13 +69,13 @@ pub(crate) fn parse(text: &str) -> Result<(&str, Vec<Block>), Error> {
         let label: String = label.chars().take(LINE_WIDTH).collect();
         let end = format!("-----END {label}-----");
         let (body, more) =
-            body.split_once(&end).ok_or_else(|| Error::Unended { label: printable_label(&label) })?;
+            body.split_once(&end).ok_or_else(|| Error::Unended { label: printable(&label) })?;
         let mut compact = Zeroizing::new(String::with_capacity(body.len()));
         compact.extend(armor::digits(body));
         let mut bytes = Zeroizing::new(Vec::with_capacity(body.len()));
         STANDARD
             .decode_vec(compact.as_bytes(), &mut bytes)
-            .map_err(|_| Error::Base64 { label: printable_label(&label) })?;
+            .map_err(|_| Error::Base64 { label: printable(&label) })?;
         blocks.push(Block { label, bytes });
         rest = more;
     }
@@ -98,11 +99,6 @@ pub(crate) fn decode_single<E: From<armor::Error>>(
         (Some(_), others) => Err(ambiguity_error(others + 1)),
         (None, _) => Ok(armor::decode(label, text)?),
     }
-}
-
-/// Replaces the control characters in a label, so that an error message is safe to print.
-fn printable_label(label: &str) -> String {
-    label.chars().map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
 }
 
 #[cfg(test)]

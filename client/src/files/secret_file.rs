@@ -20,7 +20,8 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use fairpost_api::secret_files::{self, MAX_SECRET_BYTES, directory_of};
+use fairpost_common::directories::directory_of;
+use fairpost_common::secret_files::{self, MAX_SECRET_BYTES};
 use fairpost_proto::armor;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::{NamedTempFile, TempPath};

@@ -11,11 +11,12 @@
 //! deletes them once their mail may have left. The tests are in `client/tests/promises/command/stored_evidence.rs`.
 
 use std::env;
-use std::fs::{DirBuilder, File};
+use std::fs::DirBuilder;
 use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 
+use fairpost_common::directories::sync_directory;
 use fairpost_proto::ids::ExchangeId;
 
 use super::secret_file::{Error, OutputPath};
@@ -57,7 +58,7 @@ impl SentMail {
             .write(|file| super::spool::copy(&mut opening, file).map(drop))?;
         OutputPath::find_new(&files.header)?.write(|file| io::copy(&mut header, file).map(drop))?;
         // The mail leaves next, so a power cut must not lose the new names.
-        File::open(&directory).and_then(|directory| directory.sync_all()).map_err(directory_error)?;
+        sync_directory(&directory).map_err(directory_error)?;
         Ok(files)
     }
 }

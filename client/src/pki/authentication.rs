@@ -75,10 +75,8 @@ impl Authentication {
     /// Adds the name that an identity provider verified; at most 128 characters of it.
     #[must_use]
     pub fn with_name(self, name: &str) -> Self {
-        let name: String = crate::files::escape_control_characters::printable(name.trim())
-            .chars()
-            .take(MAX_NAME_CHARS)
-            .collect();
+        let name: String =
+            fairpost_common::text::printable(name.trim()).chars().take(MAX_NAME_CHARS).collect();
         Self { name: (!name.is_empty()).then_some(name), ..self }
     }
 

@@ -164,9 +164,7 @@ pub fn verify(
     anchors: &[Anchor],
     at: Timestamp,
 ) -> Result<Confirmed, Error> {
-    let invalid = |error: cose::Error| {
-        Error::Invalid(crate::files::escape_control_characters::printable(&error.to_string()))
-    };
+    let invalid = |error: cose::Error| Error::Invalid(fairpost_common::text::printable(&error.to_string()));
     let signed = Signed::<Confirmation>::parse(bytes).map_err(invalid)?;
     signed.verify_by_chain().map_err(invalid)?;
     let Confirmation { choice, time, .. } = *signed.payload();

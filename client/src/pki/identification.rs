@@ -12,13 +12,13 @@ mod operator_id;
 
 use std::collections::BTreeSet;
 
+use fairpost_common::text::printable;
 use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{Nro, Nrr, Refusal};
 use fairpost_proto::ids::Digest;
 
-use crate::files::escape_control_characters::printable;
 use crate::files::proof_head::ProofHead;
 use crate::pki::certificates::{CertificateSummary, fields};
 use crate::pki::confirmation::{self, Confirmation, Confirmed};

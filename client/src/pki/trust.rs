@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use fairpost_common::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::trust as proto;
@@ -103,9 +104,7 @@ pub fn newest(folder: &Path, trust: Trust) -> Trust {
 /// servers.
 pub fn keep(folder: &Path, trust: &Trust) -> Result<(), Error> {
     let path = kept(folder, trust);
-    let temporary_path = path.with_extension(std::process::id().to_string());
-    save(&temporary_path, trust)?;
-    std::fs::rename(&temporary_path, &path).map_err(|source| Error::Io { path, source })
+    atomic_file::write(&path, to_text(trust).as_bytes()).map_err(|source| Error::Io { path, source })
 }
 
 #[cfg(test)]

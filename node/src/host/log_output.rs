@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use std::{fmt, io};
 
-use fairpost_api::log_filter;
 use fairpost_api::v1::LogFilter;
+use fairpost_common::log_filter;
 use parking_lot::Mutex;
 use tracing::callsite::Identifier;
 use tracing::level_filters::LevelFilter;

@@ -5,6 +5,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
+use fairpost_common::text::excerpt;
 use sd_notify::NotifyState;
 use tracing::warn;
 
@@ -44,7 +45,7 @@ impl SystemdNotifier {
 
     /// Does nothing after [`Self::stopping`], so that a late health check cannot overwrite that status.
     pub fn status(&self, status: &str) {
-        self.enqueue(Notification::Status(one_line(status)));
+        self.enqueue(Notification::Status(excerpt(status, MAX_STATUS_CHARS)));
     }
 
     pub fn stopping(&self) {
@@ -52,7 +53,7 @@ impl SystemdNotifier {
     }
 
     pub fn failed(&self, error: &str) {
-        self.enqueue(Notification::Failed(format!("failed: {}", one_line(error))));
+        self.enqueue(Notification::Failed(format!("failed: {}", excerpt(error, MAX_STATUS_CHARS))));
     }
 
     /// Blocks briefly until everything is sent. An exit or restart would discard the queue.
@@ -108,10 +109,6 @@ fn send_all(
             warn!(%error, "cannot notify systemd: NOTIFY_SOCKET must be the path of its socket");
         }
     }
-}
-
-fn one_line(text: &str) -> String {
-    text.chars().take(MAX_STATUS_CHARS).map(|char| if char.is_control() { ' ' } else { char }).collect()
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use fairpost_common::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::key_ceremony::{MemberSecrets, Transcript};
 use fairpost_proto::trust::Trust;
@@ -18,7 +19,7 @@ use tracing::{info, warn};
 use super::state_machine::State;
 use super::{CeremonyFilePaths, Error, state_file};
 use crate::config::Config;
-use crate::keys::{KeyShareFile, atomic_file, read_passphrase};
+use crate::keys::{KeyShareFile, read_passphrase};
 use crate::store::DatabaseKind;
 
 /// Writes all files, and returns the trust file's content. Fails if the ceremony in `state` is not finished, or another

@@ -13,11 +13,12 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
+use fairpost_common::directories::{directory_of, sync_directory};
 use fairpost_proto::key_ceremony::MemberSecrets;
 use zeroize::Zeroizing;
 
 use super::Error;
-use crate::keys::secret_file::{destroy, read_secret, sync_directory, write_secret};
+use crate::keys::secret_file::{destroy, read_secret, write_secret};
 use crate::keys::{self, Passphrase, PassphraseError};
 
 /// More than a member's secrets take in the largest cluster.
@@ -74,7 +75,7 @@ impl StateFile {
         let erased = self
             .move_to_temp_path()
             .and_then(|()| destroy(&self.temp_path()))
-            .and_then(|()| sync_directory(&self.0));
+            .and_then(|()| sync_directory(directory_of(&self.0)));
         erased.map_err(|source| Error::Io { path: self.0.clone(), source })
     }
 
@@ -84,7 +85,7 @@ impl StateFile {
         destroy(&self.temp_path())?;
         match fs::rename(&self.0, self.temp_path()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => sync_directory(&self.0),
+            _ => sync_directory(directory_of(&self.0)),
         }
     }
 

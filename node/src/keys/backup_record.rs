@@ -6,13 +6,15 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use fairpost_common::directories::sync_directory;
+
 const PREFIX: &str = "share-backup-";
 
 /// Records that the share of this epoch has a backup.
 pub fn add(data_dir: &Path, epoch: u32) -> io::Result<()> {
     match File::create_new(data_dir.join(format!("{PREFIX}{epoch}"))) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        created => created.and_then(|_| File::open(data_dir)?.sync_all()),
+        created => created.and_then(|_| sync_directory(data_dir)),
     }
 }
 

@@ -19,6 +19,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairpost_common::directories::{directory_of, sync_directory};
+use fairpost_common::text::excerpt;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment, SharePublicKey};
@@ -33,7 +35,6 @@ use super::passphrase::{self, Passphrase};
 use super::secret_file::{destroy_temp_files, lock, read_private, write_private};
 use super::{KeyShareAvailability, KeyShareProvider};
 use crate::config::credential;
-use crate::host::excerpt::excerpt;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -256,8 +257,7 @@ impl KeyShareFile {
     /// Overwrites and removes the file, and any temporary files left by a crash.
     pub fn destroy(path: &Path) -> Result<(), Error> {
         Self::sweep(path)?;
-        let result =
-            super::secret_file::destroy(path).and_then(|()| super::secret_file::sync_directory(path));
+        let result = super::secret_file::destroy(path).and_then(|()| sync_directory(directory_of(path)));
         result.map_err(|source| Error::Io { path: path.to_owned(), source })
     }
 }

@@ -3,7 +3,6 @@
 //! The first share comes from a key [`key_ceremony`](crate::key_ceremony), later ones from resharing. Other modules see
 //! only a [`KeyShareProvider`].
 
-pub mod atomic_file;
 pub mod backup_record;
 pub mod key_share_backup;
 mod key_share_file;

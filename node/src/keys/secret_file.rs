@@ -17,7 +17,8 @@ use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
-use fairpost_api::secret_files::{self, MAX_SECRET_BYTES, directory_of};
+use fairpost_common::directories::{directory_of, sync_directory};
+use fairpost_common::secret_files::{self, MAX_SECRET_BYTES};
 use fairpost_proto::armor;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use zeroize::Zeroizing;
@@ -135,7 +136,7 @@ pub(crate) fn write_secret(path: &Path, temp_path: &Path, content: &[u8]) -> Res
         io(source)
     })?;
     // Until the directory is synced, a crash could bring the old file back, so it must not be overwritten earlier.
-    sync_directory(path).map_err(io)?;
+    sync_directory(directory_of(path)).map_err(io)?;
     let overwritten = match old_file {
         Some(_) if swapped => destroy(temp_path),
         Some(old_file) => overwrite(old_file),
@@ -213,16 +214,11 @@ fn temp_prefix(path: &Path) -> OsString {
     name
 }
 
-/// Syncs the directory that contains this file.
-pub(crate) fn sync_directory(path: &Path) -> std::io::Result<()> {
-    File::open(directory_of(path))?.sync_all()
-}
-
 /// Overwrites and removes a secret file, if it exists. The directory is synced first: if the file was swapped with
 /// another just before the process was killed, a power cut could still swap them back.
 pub(crate) fn destroy(path: &Path) -> std::io::Result<()> {
     if let Some(file) = open_for_overwrite(path) {
-        sync_directory(path)?;
+        sync_directory(directory_of(path))?;
         overwrite(file)?;
     }
     match fs::remove_file(path) {

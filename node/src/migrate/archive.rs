@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use fairpost_common::atomic_file;
 use tracing::{error, info};
 
 use super::{Epoch, file_error, remove};
 use crate::history_replication::{HistoryReplicator, completeness};
-use crate::keys::atomic_file;
 use crate::server::Error;
 use crate::store::{EpochImportStatus, LegacyArchive, MemoryBudget};
 

@@ -11,6 +11,7 @@
 
 use std::path::PathBuf;
 
+use fairpost_common::atomic_file;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_witness::epoch::claims::KeptMails;
 use fairpost_witness::epoch::next_view::ClusterSignedConfig;
@@ -21,7 +22,6 @@ use super::claims_file::{self, ClaimsFile};
 use super::{Epoch, file_error, remove};
 use crate::history_replication::HistoryReplicator;
 use crate::host::clock;
-use crate::keys::atomic_file;
 use crate::reconfiguration::boundary::Boundary;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::revocations::list_file;

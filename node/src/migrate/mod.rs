@@ -31,6 +31,7 @@ mod refusals;
 
 use std::path::{Path, PathBuf};
 
+use fairpost_common::directories::{directory_of, sync_directory};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::trust::Trust;
@@ -39,7 +40,6 @@ use tracing::{info, warn};
 use crate::config::{Config, credential};
 use crate::consensus::LogStore;
 use crate::history_replication::HistoryReplicator;
-use crate::keys::secret_file::sync_directory;
 use crate::reconfiguration::directory_layout;
 use crate::reconfiguration::epoch_files::{EpochFilePaths, at_own_epoch};
 use crate::server::{Error, load_trust};
@@ -228,6 +228,6 @@ fn file_error(path: &Path, error: &std::io::Error) -> Error {
 
 fn remove(path: &Path) -> Result<(), Error> {
     directory_layout::remove(path)
-        .and_then(|()| sync_directory(path))
+        .and_then(|()| sync_directory(directory_of(path)))
         .map_err(|error| file_error(path, &error))
 }

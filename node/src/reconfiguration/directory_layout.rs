@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use fairpost_common::atomic_file;
 use tracing::error;
 
 use super::gradual_file_deletion;
-use crate::keys::atomic_file;
 
 pub(super) const EPOCHS_DIRECTORY: &str = "epochs";
 /// An epoch's directory is in use only while it contains this file.

@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use fairpost_api::v1::EndEpochRequest;
+use fairpost_common::atomic_file;
+use fairpost_common::directories::{directory_of, sync_directory};
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, Timestamp};
@@ -12,9 +14,6 @@ use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::{self, Trust};
 use fairpost_witness::epoch::next_view::{ClusterSignedConfig, SignedNextConfig};
 use prost::Message as _;
-
-use crate::keys::atomic_file;
-use crate::keys::secret_file::sync_directory;
 
 /// Why an epoch file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -342,7 +341,7 @@ impl EpochFilePaths {
         if awaits {
             return write_atomically(path, b"");
         }
-        let result = super::directory_layout::remove(path).and_then(|()| sync_directory(path));
+        let result = super::directory_layout::remove(path).and_then(|()| sync_directory(directory_of(path)));
         result.map_err(|source| Error::Io { path: path.clone(), source })
     }
 

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fairpost_api::v1::PendingChange;
+use fairpost_common::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{self, ApprovedChange, Change};
@@ -31,7 +32,7 @@ use crate::config::{ClusterJoinFiles, Config};
 use crate::host::clock;
 use crate::key_ceremony::{self, state_file};
 use crate::keys::{
-    self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, Passphrase, atomic_file, read_passphrase,
+    self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, Passphrase, read_passphrase,
 };
 
 /// The advice for a recovery that would continue an epoch that has a successor.

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use fairpost_api::v1::PendingChange;
+use fairpost_common::atomic_file;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::ids::Digest;
@@ -39,7 +40,6 @@ use super::directory_layout::{self, CONFIG, EPOCHS_DIRECTORY};
 use super::epoch_files::{self, EpochFilePaths};
 use super::joining::JoiningServer;
 use crate::config::Config;
-use crate::keys::atomic_file;
 
 const CARD_FILE: &str = "node.card";
 const CHANGE_FILE: &str = "cluster.change";

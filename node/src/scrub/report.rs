@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use fairpost_api::v1::StorageStatus;
+use fairpost_common::atomic_file;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -12,7 +13,6 @@ use tracing::warn;
 use super::{Options, Scrubber};
 use crate::host::clock;
 use crate::host::conditions::ConditionKind;
-use crate::keys::atomic_file;
 use crate::store::{DatabaseKind, Error, damage};
 
 pub(super) const SCRUBS_TOTAL: &str = "fairpost_scrubs_total";

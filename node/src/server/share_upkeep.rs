@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
+use fairpost_common::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::key_id;
 use tokio::task::spawn_blocking;
@@ -13,8 +14,7 @@ use tracing::info;
 use crate::host::conditions::ConditionKind;
 use crate::keys::key_share_backup::{LABEL, RESTORED_SHARE};
 use crate::keys::{
-    self, EncryptedKeyShareBackup, KeyShareFile, KeyShareProvider as _, atomic_file, backup_record,
-    write_private,
+    self, EncryptedKeyShareBackup, KeyShareFile, KeyShareProvider as _, backup_record, write_private,
 };
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::telemetry::LocalStatus;

@@ -9,11 +9,12 @@
 //! - A copy that is set aside never replaces an earlier one (`copies_set_aside_are_never_overwritten`).
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use fairpost_common::directories::sync_directory;
 use parking_lot::Mutex;
 use tracing::{error, warn};
 
@@ -52,7 +53,7 @@ pub fn note(error: &Error) {
 /// Forgets a database's damage, after it has been read in full without an error.
 pub fn clear(path: &Path) -> Result<(), Error> {
     if exists(&path.join(MARKER_FILE))? {
-        let removed = fs::remove_file(path.join(MARKER_FILE)).and_then(|()| File::open(path)?.sync_all());
+        let removed = fs::remove_file(path.join(MARKER_FILE)).and_then(|()| sync_directory(path));
         removed.map_err(|error| Error::io(path, &error))?;
     }
     DAMAGE_REASONS.lock().remove(path);
@@ -114,7 +115,7 @@ pub fn set_aside(path: &Path, parent: &Path, name: &str) -> Result<PathBuf, Erro
         number += 1;
         new_path = parent.join(format!("{name}.{SET_ASIDE_EXTENSION}-{number}"));
     }
-    let rename_result = fs::rename(path, &new_path).and_then(|()| File::open(parent)?.sync_all());
+    let rename_result = fs::rename(path, &new_path).and_then(|()| sync_directory(parent));
     rename_result.map_err(|error| Error::io(path, &error))?;
     DAMAGE_REASONS.lock().retain(|damaged, _| !damaged.starts_with(path));
     warn!(from = %path.display(), to = %new_path.display(), "set a database aside until it is replaced");

@@ -5,12 +5,14 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use fairpost_common::directories::sync_directory;
+use fairpost_common::text::excerpt;
 use fairpost_proto::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use super::{ColumnFamilySpec, Database, DatabaseKind, Error, MemoryBudget, damage};
-use crate::host::excerpt::{excerpt, parse_json};
+use crate::host::json::parse_json;
 
 /// The lock file, held while the directory is in use.
 const LOCK_FILE: &str = "lock";
@@ -266,7 +268,7 @@ pub(super) fn write_file(directory: &Path, name: &str, content: &impl Serialize)
         file.write_all(&bytes)?;
         file.sync_all()?;
         fs::rename(&temp_path, &path)?;
-        File::open(directory)?.sync_all()
+        sync_directory(directory)
     };
     write().map_err(|error| Error::io(&path, &error))
 }

@@ -57,7 +57,7 @@ use super::{
     ColumnFamilySpec, Database, Durability, Error, IdPage, Ledger, MemoryBudget, ScanOrder,
     WriteBatchSink as _, WriteOps, without_caching,
 };
-use crate::host::excerpt::parse_json;
+use crate::host::json::parse_json;
 pub use hard_linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
 pub use import::AppendPolicy;
 pub use salvage::{Salvage, SalvageExtent};

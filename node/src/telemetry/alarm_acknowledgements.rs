@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fairpost_api::v1;
+use fairpost_common::atomic_file;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use metrics::{Unit, describe_gauge, gauge};
@@ -15,9 +16,8 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::cluster_health::{AlarmKind, HistoryLoss, MOST_ACKNOWLEDGED};
-use crate::host::excerpt::parse_json;
+use crate::host::json::parse_json;
 use crate::host::proof_loss::ProofLoss;
-use crate::keys::atomic_file;
 
 const FILE_NAME: &str = "acknowledged.json";
 const FORMAT_VERSION: u32 = 1;

@@ -26,7 +26,6 @@ use super::{AuditInput, read_cluster_and_epoch};
 use crate::backup::mail_outcomes_file;
 use crate::cluster::Cluster;
 use crate::evidence::{EpochReplicas, Error, Options, Progress, export_from, is_archived, store_trust};
-use crate::operator;
 
 /// How many names are tried for a temporary directory.
 const MAX_NAME_ATTEMPTS: u32 = 100;
@@ -488,7 +487,7 @@ async fn wait_until_overdue(
 
 fn modified_at(path: &Path) -> Timestamp {
     let modified = fs::metadata(path).and_then(|file| file.modified());
-    operator::timestamp(modified.unwrap_or(SystemTime::UNIX_EPOCH))
+    Timestamp::from_system_time(modified.unwrap_or(SystemTime::UNIX_EPOCH))
 }
 
 /// Makes a member's name safe for a file name. A view allows any character in it except control characters.

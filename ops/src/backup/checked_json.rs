@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
 use fairpost_proto::ids::Digest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,11 +1,12 @@
 //! Downloads new files into one epoch of a backup. A non-empty file is never replaced.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use fairpost_api::v1::GetExchangeRequest;
+use fairpost_common::directories::sync_directory;
 use fairpost_node::host::resource_usage;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::evidence_log::VerdictRecord;
@@ -337,7 +338,7 @@ impl<'a, 't> EpochFiles<'a, 't> {
     }
 
     fn register_download(&mut self, path: &Path, node: String) -> Result<(), Error> {
-        File::open(self.folder).and_then(|folder| folder.sync_all()).map_err(io_error(self.folder))?;
+        sync_directory(self.folder).map_err(io_error(self.folder))?;
         let bytes = fs::metadata(path).map_err(io_error(path))?.len();
         let leaves_before = self.contents.leaf_count(self.epoch);
         self.contents.add(path, self.progress)?;

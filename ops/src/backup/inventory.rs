@@ -142,7 +142,7 @@ impl<'t> Inventory<'t> {
         path: &Path,
         mut visit: impl FnMut(&ScannedVerdict),
     ) -> Result<Scan, Error> {
-        let max_time = crate::operator::now().plus(self.trust.view().parameters().skew);
+        let max_time = fairpost::now().plus(self.trust.view().parameters().skew);
         let mut unproved_verdicts = Vec::new();
         let mut checkpoint = None;
         let mut last_certified_at = self.last_certified_at;

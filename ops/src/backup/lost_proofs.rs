@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::Path;
 
+use fairpost_common::atomic_file;
 use fairpost_node::host::proof_loss::ProofLoss;
-use fairpost_node::keys::atomic_file;
 use fairpost_node::telemetry::cluster_health::AlarmKind;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::Error;
 use super::inventory::Inventory;
 use crate::cluster::Cluster;
-use crate::{operator, status};
+use crate::status;
 
 /// Lets `backup verify` know the acknowledgement offline.
 const ACKNOWLEDGED_LOSS_FILE: &str = "acknowledged-loss";
@@ -39,7 +39,7 @@ impl LostProofs {
 
     /// Counts the inventory's lost proofs, and asks the cluster how many of them are acknowledged.
     pub(crate) async fn fetch(cluster: &Cluster, inventory: &Inventory<'_>) -> Self {
-        let lost_times = inventory.unprovable_verdict_times(operator::now());
+        let lost_times = inventory.unprovable_verdict_times(fairpost::now());
         let report = if lost_times.is_empty() { None } else { Box::pin(status::report(cluster)).await.ok() };
         let accepted_loss = report.and_then(|report| {
             let acknowledgement = report
@@ -49,7 +49,7 @@ impl LostProofs {
             Some(ProofLoss::parse(&acknowledgement.comment))
         });
         Self {
-            awaiting_token: inventory.count_awaiting_token(operator::now()),
+            awaiting_token: inventory.count_awaiting_token(fairpost::now()),
             ..Self::new(&lost_times, accepted_loss.unwrap_or_default())
         }
     }
@@ -58,7 +58,7 @@ impl LostProofs {
         let accepted_loss = ProofLoss::parse(
             &std::fs::read_to_string(folder.join(ACKNOWLEDGED_LOSS_FILE)).unwrap_or_default(),
         );
-        let now = operator::now();
+        let now = fairpost::now();
         Self {
             awaiting_token: inventory.count_awaiting_token(now),
             ..Self::new(&inventory.unprovable_verdict_times(now), accepted_loss)

@@ -18,6 +18,7 @@ use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 
+use fairpost::now;
 use fairpost_proto::evidence_log::{EncodedToken, PendingSignatures, VerdictRecord};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::ExchangeId;
@@ -28,7 +29,6 @@ use rand::rngs::OsRng;
 use super::Error;
 use super::segments::{file_name, parse_file_name};
 use crate::evidence::parallel_jobs;
-use crate::operator::now;
 use entry::EntryFragments;
 use pieces::FragmentReader;
 

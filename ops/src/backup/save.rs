@@ -22,7 +22,7 @@ use super::{Error, LostProofs, revocations, rollback};
 use crate::cluster::Cluster;
 use crate::evidence::{self, EpochReplicas, IncompleteEpoch, Progress, is_archived, store_trust};
 use crate::member::find;
-use crate::{operator, settings};
+use crate::settings;
 
 /// The timeout for downloading an epoch from one member, so that no member can stall the backup.
 const BASE_DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
@@ -298,7 +298,7 @@ impl<'a> BackupWriter<'a> {
         }
         let may_have_more = max_skipped_size > files.log_size()
             || max_skipped_size.is_some()
-                && files.contents.inventory.has_overdue_proof(view.epoch(), operator::now());
+                && files.contents.inventory.has_overdue_proof(view.epoch(), fairpost::now());
         // With at most `f` members skipped, a quorum has supplied its logs, which outweighs the skipped members'
         // claims.
         let gap = (may_have_more && skipped.len() > view.quorum().f()).then(|| IncompleteEpoch {

@@ -25,7 +25,6 @@ use tonic::{Code, Request, Status};
 
 use super::prepare::{PreparedTestMail, random};
 use super::users::TestUsers;
-use crate::operator;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long calls are retried while the cluster answers no client.
@@ -326,7 +325,7 @@ impl ServerConnections {
             method,
             exchange: exchange.exchange,
             body: body_digest,
-            time: operator::now(),
+            time: fairpost::now(),
             nonce: random(),
         })?;
         let (nro, evidence) = (exchange.nro.clone(), evidence.to_vec());

@@ -42,7 +42,6 @@ use fairpost_node::host::resource_usage;
 use fairpost_proto::trust::Trust;
 
 use crate::cluster::{Cluster, OperatorKeyRejected};
-use crate::operator;
 use crate::status;
 use aggregate::{MeasurementWindowSamples, RunMeasurements};
 use load::{CompletedTestMail, ServerConnections, WorkQueue};
@@ -219,7 +218,7 @@ impl<'a> Benchmark<'a> {
         cluster: &'a Cluster,
         progress: Progress,
     ) -> Result<Self, Error> {
-        let users = Arc::new(TestUsers::new(&options.ca, options.people, operator::now())?);
+        let users = Arc::new(TestUsers::new(&options.ca, options.people, fairpost::now())?);
         Ok(Self { options, long_run, cluster, trust: Arc::new(cluster.trust.clone()), users, progress })
     }
 
@@ -240,7 +239,7 @@ impl<'a> Benchmark<'a> {
             view,
             &self.users,
             example,
-            operator::now(),
+            fairpost::now(),
             self.options.until,
         )?;
         let record_size = example.nro.len() + example.nrr.len() + RECORD_OVERHEAD;
@@ -344,7 +343,7 @@ impl<'a> Benchmark<'a> {
                     progress("sealing and signing", ready, count);
                 }
             };
-            prepare::prepare(&users, &trust, first_number, count, operator::now(), &report_progress)
+            prepare::prepare(&users, &trust, first_number, count, fairpost::now(), &report_progress)
         };
         let prepared = tokio::task::spawn_blocking(job).await;
         Ok(prepared.map_err(|error| Error::Runtime(error.to_string()))??)

@@ -125,7 +125,7 @@ mod tests {
     use super::super::prepare::prepare;
     use super::super::users::TestUsers;
     use super::*;
-    use crate::{bootstrap_proposal, init, operator};
+    use crate::{bootstrap_proposal, init};
 
     /// The results of a benchmark, computed without servers.
     struct OfflineRun {
@@ -137,7 +137,7 @@ mod tests {
 
     fn offline_run(count: usize) -> OfflineRun {
         let folder = tempfile::tempdir().unwrap();
-        let now = operator::now();
+        let now = fairpost::now();
         init::run(&init::Options::new(folder.path()), now).unwrap();
         let approved = bootstrap_proposal::read(&folder.path().join(init::PROPOSAL)).unwrap();
         let (commitment, keys) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();

@@ -10,6 +10,6 @@ pub(crate) use cluster_args::{ClusterArgs, ClusterFileArgs, DEFAULT_TIMEOUT};
 pub(crate) use exit_codes::{
     DEGRADED, ERROR, ExitError, INTERRUPTED, INVALID, NO_QUORUM, TEMPORARY_FAILURE, USAGE,
 };
-pub(crate) use output::{OutputArgs, ProgressBar, json, print, print_stderr, warn};
+pub(crate) use output::{OutputArgs, ProgressBar, print_stderr, warn};
 pub(crate) use runtime::{block_on, run_uninterrupted, runtime};
 pub(crate) use server_args::ServerArgs;

@@ -2,10 +2,11 @@
 
 use std::cell::Cell;
 use std::fmt::Display;
-use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+use fairpost_common::output::Format;
 use rustix::termios::tcgetwinsize;
 use serde::Serialize;
 
@@ -20,13 +21,6 @@ pub(crate) struct OutputArgs {
     format: Format,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-enum Format {
-    #[default]
-    Table,
-    Json,
-}
-
 impl OutputArgs {
     /// Prints a report as JSON, or as the text that `table` returns.
     pub(crate) fn show<T: Serialize>(
@@ -34,24 +28,11 @@ impl OutputArgs {
         report: &T,
         table: impl FnOnce(&T) -> String,
     ) -> anyhow::Result<()> {
-        let text = if self.is_table() { table(report) } else { json(report)? };
-        Ok(print(&text)?)
+        Ok(self.format.print(report, table)?)
     }
 
     pub(crate) fn is_table(&self) -> bool {
         self.format == Format::Table
-    }
-}
-
-pub(crate) fn json<T: Serialize>(value: &T) -> serde_json::Result<String> {
-    Ok(serde_json::to_string_pretty(value)? + "\n")
-}
-
-/// Writes to standard output. A closed pipe, as with `head`, is not an error.
-pub(crate) fn print(text: &str) -> io::Result<()> {
-    match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        result => result,
     }
 }
 

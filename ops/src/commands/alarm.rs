@@ -4,14 +4,14 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_node::telemetry::cluster_health::{AlarmKind, HistoryLoss};
 use fairpost_ops::alarm::{self, AcknowledgeRequest, AlarmList};
-use fairpost_ops::operator;
 use fairpost_ops::status::{self, ClusterHealth};
 use fairpost_proto::ids::{Span, Timestamp};
 
 use crate::RunCommand;
-use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on, print};
+use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on};
 
 const SECONDS_PER_DAY: u64 = 86_400;
 /// The longest comment that a server stores, in characters.
@@ -86,7 +86,7 @@ impl RunCommand for Alarm {
                         Err(error @ alarm::Error::Nothing { .. }) => return Err(error.into()),
                         request => request.map_err(ExitError::usage)?,
                     };
-                let now = operator::now();
+                let now = fairpost::now();
                 let expires_at = now.plus(Span::from_seconds(days.saturating_mul(SECONDS_PER_DAY)));
                 let until = if undo { Timestamp::EPOCH } else { expires_at };
                 let comment = |kind| match (kind, HistoryLoss::of(&report.history)) {

@@ -10,14 +10,14 @@ use std::time::Duration;
 use anyhow::anyhow;
 use clap::Parser;
 use fairpost::interrupt;
+use fairpost_common::output::{json, print};
 use fairpost_ops::audit::{self, AuditInput, LogDirectory, Report};
 use fairpost_ops::cluster::Cluster;
 use fairpost_ops::{evidence, misbehavior, settings};
 
 use crate::RunCommand;
 use crate::cli::{
-    ClusterFileArgs, ExitError, OutputArgs, ProgressBar, TEMPORARY_FAILURE, block_on, json, print,
-    print_stderr, runtime,
+    ClusterFileArgs, ExitError, OutputArgs, ProgressBar, TEMPORARY_FAILURE, block_on, print_stderr, runtime,
 };
 
 /// Verify and compare the evidence logs of all members and epochs.

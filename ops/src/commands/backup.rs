@@ -8,16 +8,17 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser;
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
+use fairpost_common::output::print;
 use fairpost_ops::backup::Error::RolledBack;
 use fairpost_ops::backup::{self, BackupWriter, RestoreSummary, Restored, Tolerance};
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::{evidence, member, operator, settings};
+use fairpost_ops::{evidence, member, settings};
 use fairpost_proto::ids::ExchangeId;
 
 use crate::RunCommand;
 use crate::cli::{
-    ClusterArgs, DEGRADED, ERROR, ExitError, INVALID, OutputArgs, ProgressBar, block_on, print, print_stderr,
+    ClusterArgs, DEGRADED, ERROR, ExitError, INVALID, OutputArgs, ProgressBar, block_on, print_stderr,
 };
 use crate::commands::audit::exit_when_interrupted;
 use crate::commands::exchange::parse_exchange;
@@ -318,7 +319,7 @@ async fn save(
     if let Some(path) = metrics.filter(|_| code == 0) {
         let text = format!(
             "evidence_backup_success_timestamp_seconds {}\nevidence_backup_repaired_files {repaired_files}\n",
-            operator::now().seconds()
+            fairpost::now().seconds()
         );
         atomic_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))?;
     }

@@ -5,13 +5,14 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_ops::cluster::MemberResponse;
 use fairpost_ops::misbehavior::{self, Report};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::misconduct::VerifiedMisconduct;
 
 use crate::RunCommand;
-use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on, print};
+use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on};
 
 /// List, export and clear accusations of Byzantine behaviour.
 #[derive(Debug, Parser)]

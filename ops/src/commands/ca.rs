@@ -9,10 +9,10 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use clap::Parser;
 use fairpost::{Address, address, ca, certificates};
+use fairpost_common::output::print;
 use fairpost_ops::{operator, revocation, settings};
 
 use crate::RunCommand;
-use crate::cli::print;
 
 /// Run a certificate authority (CA) for development.
 #[derive(Debug, Parser)]
@@ -83,7 +83,7 @@ impl RunCommand for Ca {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Init { dir, name, domains } => {
-                ca::Ca::new(&dir).init(&name, &domains, operator::now())?;
+                ca::Ca::new(&dir).init(&name, &domains, fairpost::now())?;
                 print(&format!("{}\n", dir.join("ca.crt").display()))?;
             }
             Self::Revoke { ca, cluster, certificate } => {
@@ -103,7 +103,7 @@ impl RunCommand for Ca {
                     &address::read(&address)?,
                     &request,
                     days,
-                    operator::now(),
+                    fairpost::now(),
                 )?)?;
             }
         }

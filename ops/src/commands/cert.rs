@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_ops::cert::{self, ShowError};
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
@@ -16,7 +17,7 @@ use fairpost_witness::epoch::revocations::CaKeys;
 use crate::RunCommand;
 use crate::cli::{
     ClusterArgs, ClusterFileArgs, DEFAULT_TIMEOUT, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE,
-    USAGE, block_on, print, print_stderr,
+    USAGE, block_on, print_stderr,
 };
 
 /// Check certificate expiry, renew or print TLS certificates, and revoke user certificates.
@@ -114,13 +115,13 @@ impl RunCommand for Cert {
                 let probes = block_on(status::probe(&cluster))??;
                 let warning_period = Duration::from_secs(within.saturating_mul(86_400));
                 let report =
-                    cert::ExpiryReport::new(cluster.view(), &probes, operator::now(), warning_period);
+                    cert::ExpiryReport::new(cluster.view(), &probes, fairpost::now(), warning_period);
                 output.show(&report, cert::ExpiryReport::table)?;
                 let is_healthy = !report.is_urgent() && report.unreached.is_empty();
                 Ok(if is_healthy { ExitCode::SUCCESS } else { DEGRADED.into() })
             }
             Self::Renew { config } => {
-                let renewing = cert::renew(&config, operator::now(), Duration::from_secs(10));
+                let renewing = cert::renew(&config, fairpost::now(), Duration::from_secs(10));
                 let renewed = block_on(renewing)??;
                 let expiry_suffix = renewed
                     .not_after

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::{Args, Parser};
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
+use fairpost_common::output::print;
 use fairpost_ops::cluster::Cluster;
 use fairpost_ops::operator::{self, OperatorCredentials};
 use fairpost_ops::reconfiguration::{
@@ -24,7 +25,7 @@ use fairpost_proto::trust::Trust;
 
 use crate::RunCommand;
 use crate::cli::{
-    ClusterFileArgs, DEFAULT_TIMEOUT, ExitError, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, print, warn,
+    ClusterFileArgs, DEFAULT_TIMEOUT, ExitError, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, warn,
 };
 use crate::commands::health;
 
@@ -248,7 +249,7 @@ impl ReconfigurationArgs {
         let files = self.files.with_env_defaults();
         let trust = files.newest_trust()?;
         let operator = OperatorCredentials::open(&files.operator_key_path()?)?;
-        let expires_at = operator::now().plus(Span::from_seconds(self.days * 86_400));
+        let expires_at = fairpost::now().plus(Span::from_seconds(self.days * 86_400));
         let thresholds =
             FaultAndApprovalThresholds { faults: self.faults, required_approvals: self.agreeing };
         let change =
@@ -275,8 +276,8 @@ impl RunCommand for ReconfigurationCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         print(&match self {
             Self::New { files, cards, faults, operators, agreeing, anchors, loss, days } => {
-                let expires_at = operator::now().plus(Span::from_seconds(days * 86_400));
-                if let Some(loss) = loss.filter(|loss| *loss > operator::now()) {
+                let expires_at = fairpost::now().plus(Span::from_seconds(days * 86_400));
+                if let Some(loss) = loss.filter(|loss| *loss > fairpost::now()) {
                     return Err(ExitError::usage(format!(
                         "--loss {loss} is in the future: specify a past time by which all the lost servers had \
                          stopped"

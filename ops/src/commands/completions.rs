@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_api::completions_and_man::{Shell, completions};
+use fairpost_common::completions_and_man::{Shell, completions};
+use fairpost_common::output::print;
 
-use crate::cli::print;
 use crate::{RunCommand, command};
 
 /// Print shell completions.

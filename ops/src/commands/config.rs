@@ -5,12 +5,13 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_node::key_ceremony::CeremonyFilePaths;
 use fairpost_ops::preflight;
 use fairpost_ops::settings::{Settings, exported};
 
 use crate::RunCommand;
-use crate::cli::{OutputArgs, print};
+use crate::cli::OutputArgs;
 
 /// Show or validate a server's configuration.
 #[derive(Debug, Parser)]

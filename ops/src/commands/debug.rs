@@ -5,14 +5,15 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use fairpost::interrupt;
-use fairpost_api::log_filter;
 use fairpost_api::v1::LogFilter;
+use fairpost_common::log_filter;
+use fairpost_common::output::print;
+use fairpost_ops::doctor;
 use fairpost_ops::support_bundle::{Error, Options, make};
-use fairpost_ops::{doctor, operator};
 
 use super::doctor::CheckTargetArgs;
 use crate::RunCommand;
-use crate::cli::{ExitError, INTERRUPTED, ServerArgs, block_on, print, warn};
+use crate::cli::{ExitError, INTERRUPTED, ServerArgs, block_on, warn};
 
 /// Collect a support bundle, or change a server's log level.
 #[derive(Debug, Parser)]
@@ -73,7 +74,7 @@ impl RunCommand for Debug {
 }
 
 fn bundle(target_args: &CheckTargetArgs, logs: Vec<PathBuf>, out: PathBuf) -> anyhow::Result<()> {
-    let now = operator::now();
+    let now = fairpost::now();
     let options = Options { out, logs };
     if options.out.exists() {
         return Err(Error::Exists { path: options.out }.into());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Parser};
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::doctor::{self, CheckTargets, Finding, Report, Severity};
-use fairpost_ops::{operator, storage};
+use fairpost_ops::storage;
 use futures::future::join_all;
 
 use crate::RunCommand;
@@ -52,7 +52,7 @@ impl RunCommand for Doctor {
         let targets = self.patient.targets()?;
         let scrub_findings = if self.scrub { block_on(scrub(&targets))? } else { Vec::new() };
         let report =
-            Report::new([block_on(doctor::run(&targets, operator::now()))?.checks, scrub_findings].concat());
+            Report::new([block_on(doctor::run(&targets, fairpost::now()))?.checks, scrub_findings].concat());
         self.output.show(&report, |report| doctor::render(report, self.all))?;
         Ok(if report.worst > Severity::Note { DEGRADED.into() } else { ExitCode::SUCCESS })
     }

@@ -4,13 +4,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
 use fairpost_ops::status::{self, ClusterHealth, Report};
 use fairpost_proto::trust::Trust;
 use tokio::time::{Instant, sleep};
 
-use crate::cli::{ClusterArgs, DEFAULT_TIMEOUT, DEGRADED, block_on, print, print_stderr, warn};
+use crate::cli::{ClusterArgs, DEFAULT_TIMEOUT, DEGRADED, block_on, print_stderr, warn};
 use crate::{HEALTH_EXIT_CODES, RunCommand};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

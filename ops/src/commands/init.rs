@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_ops::init::{self, CreatedCluster, Options};
-use fairpost_ops::operator;
 
 use super::proposal::ParameterArgs;
 use crate::RunCommand;
-use crate::cli::{ExitError, print, run_uninterrupted};
+use crate::cli::{ExitError, run_uninterrupted};
 
 /// Create a whole cluster on one machine: keys, configuration files, a development CA and an approved proposal.
 #[derive(Debug, Parser)]
@@ -55,7 +55,7 @@ impl RunCommand for Init {
         let parameters = self.rules.parameters();
         let Self { dir: folder, nodes, faults, host, hosts, base_port, name, .. } = self;
         let options = Options { folder, name, nodes, faults, host, hosts, base_port, parameters };
-        let created = run_uninterrupted(|| init::run(&options, operator::now()))?;
+        let created = run_uninterrupted(|| init::run(&options, fairpost::now()))?;
         print(&summary(&created.map_err(|error| ExitError::new(error.exit_code(), error))?))?;
         Ok(ExitCode::SUCCESS)
     }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use clap::{Args, Parser};
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
+use fairpost_common::output::print;
 use fairpost_ops::key_ceremony::{self, Error, GeneratedKey, Options, ProgressLine};
 use fairpost_ops::operator::{OperatorCredentials, read_key};
 use fairpost_ops::reconfiguration::ConfigEdit;
@@ -16,7 +17,7 @@ use fairpost_proto::armor;
 
 use crate::RunCommand;
 use crate::cli::{
-    ClusterFileArgs, ERROR, ExitError, INVALID, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, print,
+    ClusterFileArgs, ERROR, ExitError, INVALID, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on,
 };
 use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
 use crate::commands::health;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_api::completions_and_man::man_pages;
+use fairpost_common::completions_and_man::man_pages;
 
 use crate::{RunCommand, command};
 

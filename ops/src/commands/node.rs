@@ -7,14 +7,14 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_ops::bootstrap_proposal::read_key_id;
 use fairpost_ops::node::{self, InitOptions, JoinMode};
-use fairpost_ops::operator;
 use fairpost_ops::retire_epoch::{self, RetirementOptions};
 use fairpost_ops::system_service::SystemService;
 
 use crate::RunCommand;
-use crate::cli::{ExitError, print, run_uninterrupted};
+use crate::cli::{ExitError, run_uninterrupted};
 
 /// Set up and start a new server, or retire an old epoch on one.
 #[derive(Debug, Parser)]
@@ -165,8 +165,8 @@ fn init_service(options: InitOptions, joins: Option<&JoinMode>) -> anyhow::Resul
 
 fn init(options: &InitOptions, joins: Option<&JoinMode>) -> anyhow::Result<()> {
     let created = run_uninterrupted(|| match joins {
-        Some(joins) => node::init_joining(options, joins, operator::now()),
-        None => node::init(options, operator::now()),
+        Some(joins) => node::init_joining(options, joins, fairpost::now()),
+        None => node::init(options, fairpost::now()),
     })?;
     let member = created.map_err(|error| ExitError::new(error.exit_code(), error))?;
     let card = options.folder.join(node::CARD);

@@ -9,13 +9,13 @@ use clap::Parser;
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::EncodePublicKey as _;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
+use fairpost_common::output::print;
 use fairpost_ops::operator;
 use fairpost_ops::reconfiguration::ConfigEdit;
 use fairpost_proto::cert_chain::key_id;
 use rand::rngs::OsRng;
 
 use crate::RunCommand;
-use crate::cli::print;
 use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
 
 /// Create an operator key, or add or remove operators.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser};
+use fairpost_common::output::print;
 use fairpost_ops::bootstrap_proposal::{self, Error, Options};
 use fairpost_ops::operator;
 use fairpost_proto::cluster_config::Parameters;
@@ -11,7 +12,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Span;
 
 use crate::RunCommand;
-use crate::cli::{ExitError, print, warn};
+use crate::cli::{ExitError, warn};
 
 /// Create and approve a proposal: the members and parameters of a new cluster.
 #[derive(Debug, Parser)]

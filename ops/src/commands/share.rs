@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::{Args, Parser};
 use fairpost::interrupt;
+use fairpost_common::output::print;
 use fairpost_node::config::Config;
 use fairpost_node::keys::{BackupKey, Passphrase, backup_record, read_passphrase};
 use fairpost_ops::key_share::{self, LocalServerKeyShare, ServerAdminAccess};
@@ -18,7 +19,7 @@ use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
 use crate::RunCommand;
-use crate::cli::{ClusterFileArgs, ExitError, INTERRUPTED, ServerArgs, block_on, print};
+use crate::cli::{ClusterFileArgs, ExitError, INTERRUPTED, ServerArgs, block_on};
 
 /// The longest passphrase that is read, with the end of its line.
 const MAX_PASSPHRASE_BYTES: u64 = 1026;

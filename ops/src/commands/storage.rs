@@ -5,11 +5,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_ops::member;
 use fairpost_ops::storage::{self, MemberStorage, Rebuild, RebuildError, Rebuildable, Report};
 
 use crate::RunCommand;
-use crate::cli::{ClusterArgs, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on, print};
+use crate::cli::{ClusterArgs, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on};
 
 /// Check the servers' databases for damage, or rebuild one.
 #[derive(Debug, Parser)]

@@ -7,11 +7,12 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser;
+use fairpost_common::output::print;
 use fairpost_ops::operator;
 use fairpost_ops::upgrade::{self, Error, Report};
 
 use crate::RunCommand;
-use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on, print};
+use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on};
 
 /// Check a rolling upgrade, and raise the cluster's feature level.
 #[derive(Debug, Parser)]

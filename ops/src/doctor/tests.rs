@@ -113,7 +113,7 @@ async fn only_a_conflicting_view_calls_for_the_current_trust_file() {
     let targets = CheckTargets { configs: Vec::new(), cluster: Some(cluster), request_timeout: timeout };
     for (served, is_conflict) in [(&world, false), (&first, false), (&other_branch, true)] {
         world.serve_trust(&served.trust);
-        let text = render(&Box::pin(run(&targets, operator::now())).await, false);
+        let text = render(&Box::pin(run(&targets, fairpost::now())).await, false);
         assert_eq!(text.contains("operators for the current trust file"), is_conflict, "{text}");
     }
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use fairpost_api::v1::ExportEvidenceRequest;
+use fairpost_common::directories::{directory_of, sync_directory};
 use fairpost_proto::evidence_log::{self, Header, Position, Reader, Record, Writer};
 use fairpost_proto::log_entry::MAX_COMMANDS;
 use fairpost_proto::trust::Trust;
@@ -241,10 +242,7 @@ impl ExportFile {
                 // Some file systems have no links.
                 Err(_) => std::fs::rename(partial_path, path).map_err(io_error)?,
             }
-            if let Some(folder) = path.parent() {
-                let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-                File::open(folder).and_then(|folder| folder.sync_all()).map_err(io_error)?;
-            }
+            sync_directory(directory_of(path)).map_err(io_error)?;
         }
         Ok(ExportSummary { node, sequence, size, bytes, resumed: resumed_at_size })
     }

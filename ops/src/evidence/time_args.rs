@@ -1,9 +1,8 @@
 //! Parses times given on the command line.
 
+use fairpost::now;
 use fairpost_proto::ids::Timestamp;
 use jiff::{Span, SpanRelativeTo};
-
-use crate::operator::now;
 
 const ACCEPTED_FORMS: &str = "expected 2026-06-01, 2026-06-01T12:00:00Z, or how long ago: 90s, 30m, 2h, 3d";
 

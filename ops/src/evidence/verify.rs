@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
+use fairpost::now;
 use fairpost_proto::evidence_log::{
     EncodedToken, Error, FileTrailer, Header, PendingSignatures, Reader, Record, VerdictEvidence, Verifier,
 };
@@ -16,7 +17,6 @@ use rand::rngs::OsRng;
 use super::parallel_jobs;
 use super::report::VerificationReport;
 use super::spill_to_disk::DiskSpillBuffer;
-use crate::operator::now;
 
 /// How many bytes of a file are read at once.
 const READ_BUFFER_SIZE: usize = 256 * 1024;

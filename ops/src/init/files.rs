@@ -4,7 +4,7 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use fairpost_api::container_environment;
+use fairpost_common::container_environment;
 
 use super::Error;
 

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage, GetExchangeRequest};
+use fairpost_common::text::printable;
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use serde::Serialize;
 
 use super::{VERSION, stage_name, verdict_name};
 use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
-use crate::misbehavior::{UnreachableServer, printable, successful_responses, unreachable_servers};
+use crate::misbehavior::{UnreachableServer, successful_responses, unreachable_servers};
 
 /// Serialised, the JSON form of `fairpostctl exchange show`.
 #[derive(Clone, Debug, PartialEq, Serialize)]

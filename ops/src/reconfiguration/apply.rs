@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{BeginEpochRequest, ListRevokedRequest, NodeStatus};
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
 use fairpost_node::reconfiguration::next_config_signatures;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::epoch;

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{CancelChangeRequest, ReinstateChangeRequest};
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::{self, ApprovedChange, Change};

@@ -4,18 +4,17 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Span, Timestamp};
 
 use super::server_connections::{ServerConnection, statuses};
-use crate::operator;
 
 /// The clock difference that a proposed start always allows for, however small the cluster's skew is.
 pub(super) const MIN_CLOCK_TOLERANCE: Span = Span::from_seconds(10);
 
 /// Why this machine must not propose the next epoch's start time, if more than `f` servers disagree with its clock.
 pub(super) async fn objection(view: &View, servers: &[ServerConnection]) -> Option<String> {
-    let asked_at = operator::now();
+    let asked_at = fairpost::now();
     let responses = statuses(servers).await.into_iter().flatten();
     let clocks: Vec<u64> = responses.map(|status| status.server_time_millis).collect();
     describe_clock_disagreement(
-        (asked_at, operator::now()),
+        (asked_at, fairpost::now()),
         &clocks,
         view.parameters().skew,
         view.quorum().f(),

@@ -8,7 +8,7 @@ use super::forecast::{self, Participant};
 use super::server_connections::connect;
 use super::signers::{Signers, SigningState};
 use super::{clock_check, cost_estimate, recovery_check, remaining_replicas_check, signing_request};
-use crate::operator::{self, OperatorCredentials};
+use crate::operator::OperatorCredentials;
 
 /// Checks whether the change could be applied now, without changing anything. Returns the report's lines, including one
 /// per server, and whether everything is ready.
@@ -25,7 +25,7 @@ pub async fn check_readiness(
     let next_config = change.next();
     let mut lines = Vec::new();
     let objections = if change.loss().is_some() {
-        change.check_now(options.trust, operator::now())?;
+        change.check_now(options.trust, fairpost::now())?;
         Box::pin(check_recovery(options, operator, &mut lines)).await?
     } else {
         Box::pin(check_signers(options, operator, &mut lines)).await?
@@ -73,7 +73,7 @@ async fn check_signers(
         signing_request::most_signed_request(options, &signers).map(|(_, signed_view)| signed_view);
     let ready_signers = signers.ready_count(signed_view);
     // An expired change can still be completed once it is reinstated.
-    change.check_now(options.trust, if ready_signers > 0 { change.until() } else { operator::now() })?;
+    change.check_now(options.trust, if ready_signers > 0 { change.until() } else { fairpost::now() })?;
     for signer in &signers.members {
         let state =
             if signer.state == SigningState::Willing { "available".into() } else { signer.state.describe() };

@@ -1,6 +1,7 @@
 //! Predicts whether the next epoch's servers can complete a resharing.
 
 use fairpost_api::v1::{CheckChangeRequest, CheckChangeResponse, OldShare};
+use fairpost_common::text::printable;
 use fairpost_proto::quorum::Quorum;
 use futures::future::join_all;
 
@@ -36,7 +37,7 @@ pub(super) async fn query_participants(
             let share = if response.obstacle.is_empty() {
                 Ok(response.old_share())
             } else {
-                Err(response.obstacle.replace(char::is_control, " "))
+                Err(printable(&response.obstacle))
             };
             Participant { is_old_member, old_share: share }
         }

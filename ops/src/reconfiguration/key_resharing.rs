@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{ForgoOldShareRequest, ReshareRequest};
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
 use fairpost_node::reconfiguration::joining;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;

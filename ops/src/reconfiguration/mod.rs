@@ -21,7 +21,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::config_change::{self, ApprovedChange, Change};
 use fairpost_proto::ids::Timestamp;

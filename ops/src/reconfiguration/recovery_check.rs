@@ -21,7 +21,7 @@ use super::server_connections::{
 };
 use super::signers::CLOCKS_WERE_AHEAD_ADVICE;
 use crate::cluster::newest_trust;
-use crate::operator::{self, OperatorCredentials};
+use crate::operator::OperatorCredentials;
 
 /// How long the owners get to correct up to `f` clocks, before the recovery goes on with them.
 const CLOCK_CORRECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -108,7 +108,7 @@ pub(super) async fn check_old_servers(
         findings.objection = Some(format!("{finding}. Use their trust file. {STALE_SHARES_ADVICE}"));
     }
     if let Some(loss) =
-        options.change.change().loss().filter(|loss| *loss > operator::now().plus(MIN_CLOCK_TOLERANCE))
+        options.change.change().loss().filter(|loss| *loss > fairpost::now().plus(MIN_CLOCK_TOLERANCE))
     {
         findings.objection.get_or_insert(format!(
             "the approved time of loss, {loss}, is ahead of this machine's clock: correct the clock, or propose the \
@@ -174,7 +174,7 @@ pub(super) async fn read_clocks<'s>(
     new_servers: &'s [ServerConnection],
 ) -> Vec<(&'s str, ClockState)> {
     let read = async |server: &ServerConnection| {
-        let asked_at = operator::now();
+        let asked_at = fairpost::now();
         let clock = server
             .cluster_client
             .clone()
@@ -183,7 +183,7 @@ pub(super) async fn read_clocks<'s>(
             .ok()?
             .get_ref()
             .server_time_millis;
-        let local_time = operator::now();
+        let local_time = fairpost::now();
         if !clock_check::agrees((asked_at, local_time), clock, options.trust.view().parameters().skew) {
             return Some(ClockState::Wrong {
                 server_time: Timestamp::from_millis(clock).unwrap_or(Timestamp::MAX),

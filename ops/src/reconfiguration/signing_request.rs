@@ -10,7 +10,7 @@ use std::{fs, io};
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::EndEpochRequest;
-use fairpost_node::keys::atomic_file;
+use fairpost_common::atomic_file;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
@@ -24,7 +24,6 @@ use prost::Message as _;
 
 use super::apply::{ApplyOptions, Error};
 use super::signers::{Signers, SigningState};
-use crate::operator;
 
 /// The view that `request` leads to, if its new shares belong to this change.
 pub(super) fn view_of(trust: &Trust, change: &ApprovedChange, request: &EndEpochRequest) -> Option<View> {
@@ -36,7 +35,7 @@ pub(super) fn view_of(trust: &Trust, change: &ApprovedChange, request: &EndEpoch
 
 /// The start time to propose for the next epoch.
 pub(super) fn proposed_start(options: &ApplyOptions<'_>) -> Timestamp {
-    next_start(operator::now(), options.trust.view().parameters().skew)
+    next_start(fairpost::now(), options.trust.view().parameters().skew)
 }
 
 /// The request for this change that most servers have signed, with its view. A request is credible if more than `f`

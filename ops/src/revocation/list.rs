@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_api::tls::ChannelOptions;
+use fairpost_common::text::printable;
 use fairpost_node::members::MemberChannel;
 use fairpost_node::reconfiguration::revocations::collector::Collector;
 use fairpost_proto::cert_chain::Chain;
@@ -128,7 +129,7 @@ impl RevocationReport {
             let since = revocation.revoked_since.clone().unwrap_or_else(|| "unknown".into());
             [
                 since,
-                revocation.addresses.join(", ").replace(char::is_control, "?"),
+                printable(&revocation.addresses.join(", ")),
                 revocation.members.to_string(),
                 revocation.certificate.clone(),
                 if revocation.covers_key { "key" } else { "certificate" }.to_owned(),

@@ -11,7 +11,6 @@ use fairpost_node::telemetry::cluster_health::{Report, StatusQuery, StatusRespon
 use tonic::transport::Channel;
 
 use crate::cluster::{Cluster, OperatorKeyRejected};
-use crate::operator;
 
 /// Builds a status report from the members that answer.
 ///
@@ -19,7 +18,7 @@ use crate::operator;
 ///
 /// As [`probe`].
 pub async fn report(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
-    Ok(Report::new(cluster.view(), &probe(cluster).await?, operator::now()))
+    Ok(Report::new(cluster.view(), &probe(cluster).await?, fairpost::now()))
 }
 
 /// Like `report`, but includes past epochs.
@@ -29,7 +28,7 @@ pub async fn report(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
 /// As [`probe`].
 pub async fn survey(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
     let probes = probe(cluster).await?;
-    Ok(Report::of_cluster(&cluster.trust, &probes, operator::now()))
+    Ok(Report::of_cluster(&cluster.trust, &probes, fairpost::now()))
 }
 
 /// Queries the status of every member.
@@ -54,7 +53,7 @@ async fn query_status(channel: Channel) -> Result<StatusResponse, tonic::Status>
         Err(status) if connect_error(&status).is_some() => return Err(status),
         response => response,
     };
-    let asked_at = operator::now();
+    let asked_at = fairpost::now();
     let sent_at = Instant::now();
     let response = client.get_node_status(GetNodeStatusRequest {}).await?;
     StatusResponse::new(response.into_inner(), asked_at, sent_at.elapsed()).with_conditions(conditions)

@@ -10,13 +10,13 @@ use std::process::{Command, Output};
 
 use fairpost_node::config::Config;
 use fairpost_ops::init::{self, Error, Options};
-use fairpost_ops::operator::{self, OperatorCredentials, read_key};
+use fairpost_ops::operator::{OperatorCredentials, read_key};
 use fairpost_ops::{bootstrap_proposal, node, settings};
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::Span;
 
 fn run_init(options: &Options) -> Result<init::CreatedCluster, Error> {
-    init::run(options, operator::now())
+    init::run(options, fairpost::now())
 }
 
 /// Every file below `folder`, with its mode and content.

@@ -4,20 +4,8 @@
 //!   parsed by `fairpost-proto`.
 //! - [`tls`]: authenticates the peer. Server, SDK and operators' tools share it.
 //! - [`limits`]: the largest messages, to be set on clients and servers.
-//! - [`secret_files`] and [`container_environment`]: secret files, and what all programs must tolerate in a container.
 
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod completions_and_man;
-pub mod container_environment;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod help_examples;
 pub mod limits;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod log_filter;
-pub mod secret_files;
 pub mod tls;
 
 /// Package `fairpost.v1`.

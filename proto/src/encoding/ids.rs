@@ -3,6 +3,7 @@
 //! A value of one of these types is valid by construction; none of them is secret.
 
 use core::fmt;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use ring::digest::{Context, SHA256};
 
@@ -196,6 +197,12 @@ impl Timestamp {
             Some(millis) => Self::from_millis(millis),
             None => None,
         }
+    }
+
+    /// Converts a system time, clamped to the years 1970 to 9999.
+    pub fn from_system_time(time: SystemTime) -> Self {
+        let millis = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        u64::try_from(millis).ok().and_then(Self::from_millis).unwrap_or(Self::MAX)
     }
 
     /// Milliseconds since the Unix epoch.

@@ -22,6 +22,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use fairpost_common::directories::sync_directory;
 use fairpost_proto::request::WINDOW;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
@@ -64,7 +65,7 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
     let database = Database::inspect_existing(&config.database()).await?;
     database.expect_known_schema().await?;
     create_private_directory(directory)?;
-    let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
+    let is_empty = fairpost_common::container_environment::first_entry(directory)?.is_none();
     ensure!(is_empty, "{} is not empty: each backup needs a new directory", directory.display());
 
     let journal_database = open_journal(config, &database).await;
@@ -92,7 +93,7 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
         }
     }
     fs::rename(partial_path, directory.join(DATABASE_FILE))?;
-    File::open(directory)?.sync_all()?;
+    sync_directory(directory)?;
     Ok(summary)
 }
 

@@ -155,7 +155,7 @@ impl<'e> Export<'e> {
             .mode(0o700)
             .create(directory)
             .with_context(|| directory.display().to_string())?;
-        let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
+        let is_empty = fairpost_common::container_environment::first_entry(directory)?.is_none();
         ensure!(is_empty, "{} is not empty: each export needs a new directory", directory.display());
         let mut exported_clusters = HashSet::new();
         for cluster in gateway.clusters.iter() {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory as _};
-use fairpost_api::completions_and_man::{Shell, completions, man_pages};
+use fairpost_common::completions_and_man::{Shell, completions, man_pages};
 
 use super::output::print;
 use super::{Arguments, Exit};

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 use fairpost::sandbox::Settings;
-use fairpost_api::log_filter;
+use fairpost_common::log_filter;
 use fairpost_gateway::admin::demo::{self, DemoMode, Options};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::writer::OptionalWriter;

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use fairpost::{Timestamp, address};
+use fairpost_common::text::printable;
 use fairpost_gateway::delivery::erasure;
 use fairpost_gateway::delivery::gateway::Gateway;
 use fairpost_gateway::delivery::support::{self, SupportEvent, SupportMail};
@@ -243,7 +244,7 @@ fn render_mail(mail: &SupportMail) -> String {
     );
     for SupportEvent { time, event, detail } in history {
         // The detail may come from another mail server, which must not inject terminal escapes.
-        let detail = detail.as_ref().map(|detail| format!(": {}", detail.replace(char::is_control, " ")));
+        let detail = detail.as_ref().map(|detail| format!(": {}", printable(detail)));
         text.push_str(&format!("  {time:<24}  {event}{}\n", detail.unwrap_or_default()));
     }
     text.extend(held_since.iter().map(|since| format!("  {since:<24}  on hold\n")));

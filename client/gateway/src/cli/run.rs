@@ -3,7 +3,8 @@
 use std::io;
 
 use clap::{Args, ValueEnum};
-use fairpost_api::log_filter;
+use fairpost_common::log_filter;
+use fairpost_common::text::printable;
 use fairpost_gateway::admin::run;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
@@ -55,8 +56,7 @@ impl Run {
             })
         });
         if let Err(error) = &result {
-            let status =
-                format!("the gateway failed: {}", describe_error(error)).replace(char::is_control, " ");
+            let status = printable(&format!("the gateway failed: {}", describe_error(error)));
             notify_systemd(&[NotifyState::Status(&status)]);
         }
         result.map(|()| Exit::Done)

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use fairpost::address;
+use fairpost_common::text::printable;
 use fairpost_gateway::config::Config;
 use fairpost_gateway::model::Mail;
 use fairpost_gateway::storage::store::Database;
@@ -191,7 +192,7 @@ fn render_report(report: &Report, config: &Config) -> String {
         text.push_str(&format!("\n{created}  {stage:<14} {from} -> {to}"));
         if let Some(detail) = &mail.detail {
             // The detail may come from another mail server, which must not inject terminal escapes.
-            text.push_str(&format!("\n    {}", detail.replace(char::is_control, " ")));
+            text.push_str(&format!("\n    {}", printable(detail)));
         }
     }
     if !report.mails.is_empty() {

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use anyhow::{Context as _, ensure};
 use fairpost::Address;
 use fairpost::delivery_certificate::{self, Logo};
+use fairpost_common::text::sanitized_line;
 use jiff::tz::TimeZone;
 use url::Url;
 
 use crate::common::i18n::LocalizedTexts;
 use crate::config::{BrandingAndMailDefaults, Config};
-use crate::model::{domain, sanitized_line};
+use crate::model::domain;
 
 /// Every invitation carries the logo, and must still fit Postfix's limit with the largest mail.
 const MAX_LOGO_BYTES: u64 = 100_000;

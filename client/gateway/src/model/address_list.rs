@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use fairpost::{Address, address};
+use fairpost_common::text::sanitized_line;
 
-use super::{domain, is_same, sanitized_line};
+use super::{domain, is_same};
 
 const MAX_QUOTED_CHARS: usize = 80;
 

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use fairpost::Span;
+use fairpost_common::text::sanitized_line;
 use fairpost_mime::mime::FileList;
 use rand::seq::SliceRandom as _;
 use serde::{Deserialize, Serialize};
@@ -251,9 +252,9 @@ impl FromStr for DelayAfterSubmission {
             lower.strip_suffix(unit)?.trim().parse::<u32>().ok()?.checked_mul(minutes)
         };
         let minutes = Self::UNITS.into_iter().find_map(read).filter(|minutes| *minutes > 0);
-        minutes.map(|minutes| Self { minutes }).ok_or_else(|| {
-            format!("{:?} is not a duration such as 3d, 12h or 30m", super::sanitized_line(text, 40))
-        })
+        minutes
+            .map(|minutes| Self { minutes })
+            .ok_or_else(|| format!("{:?} is not a duration such as 3d, 12h or 30m", sanitized_line(text, 40)))
     }
 }
 

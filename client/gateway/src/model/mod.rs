@@ -44,7 +44,7 @@ pub use outgoing::Attempt;
 pub(crate) use outgoing::Purpose;
 pub use received::ReceivedTopic;
 pub(crate) use received::{PROGRAM_LOGIN, ReceivedEvent, ReceivedMail, ReceivedObject, ReceivedStage};
-pub(crate) use sanitize::{sanitized_line, spreadsheet_cell, without_secrets};
+pub(crate) use sanitize::{spreadsheet_cell, without_secrets};
 pub use task::{Task, TaskOutcome};
 pub use timeline::{TimelineEntry, TimelineEventKind};
 

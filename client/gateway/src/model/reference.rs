@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use fairpost_common::text::sanitized_line;
 use unicode_normalization::UnicodeNormalization as _;
 
+use super::Mail;
 use super::spelling::{is_dash, normalize_spelling};
-use super::{Mail, sanitized_line};
 
 /// The key in a mail's metadata under which the portal names the user of a shared mailbox.
 pub(crate) const SENT_BY: &str = "sent_by";

@@ -3,10 +3,11 @@
 use std::ops::RangeInclusive;
 
 use fairpost::address;
+use fairpost_common::text::sanitized_line;
 use jiff::civil::Date;
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::{is_same, sanitized_line};
+use super::is_same;
 
 /// The claims that hold a person's name. Others may be identifiers, in which `ss` is not `ß`.
 const NAME_CLAIMS: [&str; 8] = [

@@ -24,6 +24,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use fairpost_common::text::sanitized_line;
 use fairpost_mime::mail_viewer::{Attachment, MailStructure, TempFileRange};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
@@ -37,7 +38,6 @@ use crate::common::i18n::LocalizedTexts;
 use crate::common::metrics;
 use crate::common::network;
 use crate::config::{ScannerConfig, Unscanned};
-use crate::model::sanitized_line;
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// clamd takes a stream for a mail, and decodes its parts, by its first field.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fairpost::secret_file;
+use fairpost_common::text::sanitized_line;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, Url, redirect};
 use serde_json::Value;
@@ -11,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::common::network;
 use crate::config;
-use crate::model::{sanitized_line, without_secrets};
+use crate::model::without_secrets;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -1,9 +1,8 @@
 //! The output format: a table for people, or JSON for programs (stable and versioned).
 
-use std::io::{self, ErrorKind, Write as _};
-
-use clap::{Args, ValueEnum};
+use clap::Args;
 use fairpost::sealed_mail::SealedMail;
+use fairpost_common::output::{self, Format};
 use fairpost_proto::ids::Verdict;
 use serde::Serialize;
 
@@ -18,13 +17,6 @@ pub(crate) struct OutputFormat {
     format: Format,
 }
 
-#[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum Format {
-    #[default]
-    Table,
-    Json,
-}
-
 impl OutputFormat {
     /// Prints `value` as JSON, or as formatted by `table`.
     pub(crate) fn print<T: Serialize>(
@@ -32,10 +24,7 @@ impl OutputFormat {
         value: &T,
         table: impl FnOnce(&T) -> String,
     ) -> anyhow::Result<()> {
-        print(&match self.format {
-            Format::Table => table(value),
-            Format::Json => serde_json::to_string_pretty(value)? + "\n",
-        })
+        Ok(self.format.print(value, table)?)
     }
 
     /// Prints one of several values: in JSON each is one line.
@@ -53,10 +42,7 @@ impl OutputFormat {
 
 /// Writes to standard output. A broken pipe, as with `head`, is not an error.
 pub(crate) fn print(text: &str) -> anyhow::Result<()> {
-    match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        result => Ok(result?),
-    }
+    Ok(output::print(text)?)
 }
 
 /// What a sealed mail says about itself.

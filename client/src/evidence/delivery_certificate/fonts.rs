@@ -5,13 +5,13 @@ use std::cell::{Cell, OnceCell};
 use std::fmt;
 use std::sync::{Arc, LazyLock, OnceLock};
 
+use fairpost_common::text::printable;
 use krilla::text::{Font, GlyphId, KrillaGlyph};
 use rustybuzz::{Direction, Face, Script, ShapePlan, UnicodeBuffer};
 use unicode_bidi::{Level, ParagraphBidiInfo};
 
 use super::{Error, SettingError};
 use crate::evidence::memo::Memo;
-use crate::files::escape_control_characters::printable;
 
 static REGULAR: &[u8] = include_bytes!("fonts/NotoSans-Regular.ttf");
 static BOLD: &[u8] = include_bytes!("fonts/NotoSans-Bold.ttf");

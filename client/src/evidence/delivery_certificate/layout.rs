@@ -291,10 +291,7 @@ impl<'f> Typesetter<'f> {
         if let Some((code, url)) = code {
             let items =
                 self.add_item(RIGHT_EDGE - QR_SIDE, top, DrawingElement::QrCode { code, side: QR_SIDE });
-            self.layout.tags.push(AccessibilityTag::Figure(
-                items,
-                crate::files::escape_control_characters::printable(url),
-            ));
+            self.layout.tags.push(AccessibilityTag::Figure(items, fairpost_common::text::printable(url)));
             self.y = self.y.max(top + QR_SIDE);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU16;
 
+use fairpost_common::text::printable;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use krilla::color::rgb;
 use krilla::configure::{Configuration, Validator};
@@ -27,7 +28,6 @@ use super::layout::{
 use super::page::PageContentBuilder;
 use super::proved_content::{CBOR_MEDIA_TYPE, VerifiedFacts};
 use super::{Certificate, Error, Texts};
-use crate::files::escape_control_characters::printable;
 
 /// The background of what only the provider states.
 const TINT_COLOR: [u8; 3] = [0xf3, 0xf0, 0xe8];

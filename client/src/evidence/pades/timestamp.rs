@@ -1,6 +1,7 @@
 //! Time stamps (RFC 3161).
 
 use asn1_rs::Tag;
+use fairpost_common::text::printable;
 use fairpost_proto::ids::Timestamp;
 use openssl::cms::CmsContentInfo;
 use reqwest::Url;
@@ -9,7 +10,6 @@ use super::cms::{self, VerifiedSignature, VerifyError};
 use super::der::{self, Element, NULL, elements, sequence};
 use super::http::{self, HttpClient};
 use super::{Error, algorithm, x509};
-use crate::files::escape_control_characters::printable;
 use crate::pki::pkcs11::Hash;
 
 const SERVICE_NAME: &str = "the time-stamp service";

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use fairpost_common::text::excerpt;
 use fairpost_proto::delivery_terms::Address;
 
 use super::private_header_scan::ScanResult;
@@ -220,9 +221,8 @@ impl ScanResult {
 
 /// Lists texts from the mail for display: truncated, and without control characters.
 fn format_list(texts: &[String]) -> String {
-    let sanitize =
-        |text: &String| text.chars().filter(|char| !char.is_control()).take(80).collect::<String>();
-    let mut entries: Vec<String> = texts.iter().take(MAX_LISTED_NAMES).map(sanitize).collect();
+    let mut entries: Vec<String> =
+        texts.iter().take(MAX_LISTED_NAMES).map(|text| excerpt(text, 80)).collect();
     match texts.len().saturating_sub(MAX_LISTED_NAMES) {
         0 if texts.is_empty() => "nobody".to_owned(),
         0 => entries.join(", "),

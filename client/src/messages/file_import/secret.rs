@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
-use fairpost_api::secret_files::MAX_SECRET_BYTES;
+use fairpost_common::secret_files::MAX_SECRET_BYTES;
 use fairpost_proto::armor;
 use zeroize::Zeroizing;
 

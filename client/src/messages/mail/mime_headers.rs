@@ -1,5 +1,6 @@
 //! Finds the header fields that describe a MIME part (RFC 2045 §5, RFC 2183), also in a header that was damaged.
 
+use fairpost_common::text::excerpt;
 use fairpost_mime::mime::Parameters;
 
 use super::body::{Encoding, begins_inline_base64};
@@ -132,8 +133,8 @@ fn part(
     };
     Part {
         has_sealed_extension: ends_in(EXTENSION),
-        name: names.iter().flatten().next().map(|name| printable(name)),
-        media_type: printable(media_type),
+        name: names.iter().flatten().next().map(|name| excerpt(name, 100)),
+        media_type: excerpt(media_type, 100),
         kind,
         encoding: match encoding.value.trim_matches('"') {
             "base64" => Encoding::Base64,
@@ -157,11 +158,6 @@ pub(super) fn begins_mail(text: &[u8]) -> bool {
         && header.iter().any(|line| {
             MIME_FIELDS.iter().any(|field_name| name(line).eq_ignore_ascii_case(field_name.as_bytes()))
         })
-}
-
-/// `text` made safe to show on a terminal, and truncated.
-fn printable(text: &str) -> String {
-    crate::files::escape_control_characters::printable(text).chars().take(100).collect()
 }
 
 /// What follows a field's name and colon, without CRs and the comments that relays add (RFC 5322 §3.2.2).

@@ -2,8 +2,9 @@
 //!
 //! A cluster accepts certificates whose other fields are malformed, which a complete parser would reject.
 
+use fairpost_common::text::printable;
+
 use super::asn1::{Element, elements};
-use crate::files::escape_control_characters::printable;
 
 /// The tags of the two lists in NameConstraints.
 pub(crate) const PERMITTED_SUBTREES: u8 = 0xA0;

@@ -1,10 +1,9 @@
 //! The fields by which an expert cites an X.509 certificate.
 
+use fairpost_common::text::printable;
 use fairpost_proto::ids::{Digest, Timestamp};
 use x509_parser::nom::Parser as _;
 use x509_parser::prelude::{ASN1Time, X509CertificateParser, X509Name};
-
-use crate::files::escape_control_characters::printable;
 
 /// What identifies a certificate. Its names have no control characters, and at most 300 characters each.
 #[derive(Clone, Debug, PartialEq, Eq)]

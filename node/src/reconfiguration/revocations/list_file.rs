@@ -5,12 +5,11 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use fairpost_common::atomic_file;
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::ids::Digest;
 use fairpost_witness::epoch::revocations::{DatedRevocation, RevocationList};
 use fairpost_witness::ledger::read_time;
-
-use crate::keys::atomic_file;
 
 const FORMAT_TAG: &str = "fairpost/revocation-file/v1";
 

@@ -24,11 +24,12 @@
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use fairpost_common::directories::sync_directory;
 use fairpost_proto::evidence_log::Entry;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, ExchangeId};
@@ -79,7 +80,7 @@ impl LinkedLedger {
         ledger.generation().database.copy_to(&path.join(DatabaseKind::Ledger.name()))?;
         votes.link_to(&path.join(DatabaseKind::Witness.name()), memory)?;
         for directory in path.ancestors().take(2) {
-            File::open(directory).and_then(|directory| directory.sync_all()).map_err(io_error)?;
+            sync_directory(directory).map_err(io_error)?;
         }
         Self::open(path, memory)
     }

@@ -13,6 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairpost_common::directories::sync_directory;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
@@ -300,5 +301,5 @@ fn link_tree(from: &Path, to: &Path) -> io::Result<()> {
             File::open(&to)?.sync_all()?;
         }
     }
-    to.ancestors().take(2).try_for_each(|directory| File::open(directory)?.sync_all())
+    to.ancestors().take(2).try_for_each(sync_directory)
 }

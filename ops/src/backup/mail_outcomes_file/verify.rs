@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use fairpost::now;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{PendingSignatures, VerdictRecord};
 use fairpost_proto::trust::Trust;
@@ -10,7 +11,6 @@ use rand::rngs::OsRng;
 use super::super::Error;
 use super::{Reader, damaged_file_error};
 use crate::evidence::parallel_jobs;
-use crate::operator::now;
 
 /// Number of records per verification batch.
 const VERIFY_BATCH_SIZE: usize = 256;

@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use fairpost_common::output::print;
 use fairpost_ops::operator::{self, OperatorCredentials};
 use fairpost_ops::reconfiguration;
 use fairpost_proto::{config_change, reinstatement};
 
-use crate::cli::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE, block_on, print, warn};
+use crate::cli::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE, block_on, warn};
 
 pub(super) fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
     let files = files.with_env_defaults();

@@ -122,7 +122,7 @@ fn check_data_directory(config: &Config) -> Finding {
             "the gateway creates the directory at its first start",
         );
     }
-    if !fairpost_api::secret_files::is_private(&metadata) {
+    if !fairpost_common::secret_files::is_private(&metadata) {
         let advice = format!("chmod 700 {name}");
         return check.finding(
             Severity::Warning,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use ::metrics::gauge;
 use anyhow::{Context as _, ensure};
+use fairpost_common::text::printable;
 use sd_notify::NotifyState;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
@@ -122,6 +123,6 @@ async fn reload(gateway: &Arc<Gateway>) -> ReloadOutcome {
         _ => tracing::warn!("{report}"),
     }
     // For `systemctl status`; the log has it too.
-    let _ = sd_notify::notify(&[NotifyState::Status(&report.replace(char::is_control, " "))]);
+    let _ = sd_notify::notify(&[NotifyState::Status(&printable(report))]);
     outcome
 }

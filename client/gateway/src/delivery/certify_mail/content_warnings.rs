@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
 use fairpost::draft::FileKind;
+use fairpost_common::text::sanitized_line;
 use fairpost_mime::mime::{Encoding, Entity, TransferDecoder};
 
-use crate::model::{ContentWarning, sanitized_line};
+use crate::model::ContentWarning;
 
 /// How much of a mail's texts is searched.
 const MAX_TEXT_BYTES: u64 = 2 << 20;

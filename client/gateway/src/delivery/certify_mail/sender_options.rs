@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairpost::{Address, Span, seal};
+use fairpost_common::text::sanitized_line;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::SubmissionRejection;
@@ -10,8 +11,7 @@ use super::deadline::Deadline;
 use super::mail_header::MailHeader;
 use crate::config::Config;
 use crate::model::{
-    DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor, is_same,
-    sanitized_line, spelling,
+    DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor, is_same, spelling,
 };
 
 const MIN_PASSPHRASE_CHARS: usize = 6;

@@ -6,11 +6,11 @@
 //! number such as `2026-00417` are plain text. In square brackets, any other nine digits without a letter between them
 //! count as a number, and so do eight that begin with 0 or `+`.
 
+use fairpost_common::text::sanitized_line;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::SubmissionRejection;
 use super::sender_options::SMS;
-use crate::model::sanitized_line;
 
 const MAX_TAG_CHARS: usize = 100;
 

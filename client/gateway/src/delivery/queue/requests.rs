@@ -1,8 +1,9 @@
 //! A sender's requests about an open mail, by the API or the portal.
 
 use fairpost::{Span, Timestamp};
+use fairpost_common::text::sanitized_line;
 
-use crate::model::{MAX_REMINDERS, Mail, Task, TimelineEventKind, sanitized_line};
+use crate::model::{MAX_REMINDERS, Mail, Task, TimelineEventKind};
 use crate::storage::store::{Result, Store};
 
 /// The minimum time between the last reminder and one on request.

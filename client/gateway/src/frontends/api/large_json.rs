@@ -9,9 +9,9 @@ use std::io::{BufRead, Read as _, Write as _};
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use fairpost_common::text::sanitized_line;
 
 use super::error_response::{Code, Problem};
-use crate::model::sanitized_line;
 use crate::storage::files::SpooledBuffer;
 
 pub(super) const MAX_IN_MEMORY_BYTES: usize = 64 << 20;

@@ -12,6 +12,7 @@
 use std::collections::HashSet;
 
 use fairpost::{Address, address};
+use fairpost_common::text::sanitized_line;
 use sha2::{Digest as _, Sha256};
 
 use super::reply::Reply;
@@ -21,7 +22,7 @@ use crate::delivery::certify_mail::mail_header::{self, MailHeader};
 use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, submit};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
-use crate::model::{domain, sanitized_line};
+use crate::model::domain;
 use crate::services::smtp::{self, ReturnPath};
 use crate::storage::files::SpooledBuffer;
 

@@ -5,6 +5,7 @@ use std::io::Read as _;
 
 use fairpost::draft::FileKind;
 use fairpost::{Address, Timestamp};
+use fairpost_common::text::sanitized_line;
 use futures::future::try_join_all;
 use maud::{Markup, html};
 use tokio::task::spawn_blocking;
@@ -15,7 +16,7 @@ use super::visit::{Failure, User};
 use super::{compose_page, deadline, send_again};
 use crate::common::idn::display_address;
 use crate::model::address_list::{ambiguous_words, has_several_address_columns};
-use crate::model::{AddressOrDomain, Mail, Stage, domain, mistyped_domain, sanitized_line};
+use crate::model::{AddressOrDomain, Mail, Stage, domain, mistyped_domain};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::storage::store::portal_drafts::{DraftFile, Fields, draft_file_name};
 

@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::extract::{Path, Request};
 use axum::http::StatusCode;
 use fairpost::Timestamp;
+use fairpost_common::text::sanitized_line;
 use maud::html;
 
 use super::draft_state::{MAX_DRAFTS, Version, find, find_owned, is_editable};
@@ -16,7 +17,7 @@ use super::upload::Upload;
 use super::visit::{Failure, PageResult, User, redirect};
 use super::{compose_page, layout, send};
 use crate::frontends::http_transfer;
-use crate::model::{random_id, sanitized_line};
+use crate::model::random_id;
 use crate::storage::store::portal_drafts::{Draft, draft_file_name};
 
 pub(super) async fn new(Extension(user): Extension<User>) -> PageResult {

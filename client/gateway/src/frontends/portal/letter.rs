@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairpost::{Address, Timestamp};
+use fairpost_common::text::sanitized_line;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
@@ -15,7 +16,7 @@ use crate::delivery::certify_mail::{
 use crate::model::address_list::{self, AddressListError};
 use crate::model::reference::SENT_BY;
 use crate::model::{
-    DelayAfterSubmission, SecondFactor, WaivedAuthFactor, domain, is_same, read_address_list, sanitized_line,
+    DelayAfterSubmission, SecondFactor, WaivedAuthFactor, domain, is_same, read_address_list,
 };
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields, Progress, draft_file_name};

@@ -6,6 +6,7 @@ use axum::http::header::REFRESH;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use fairpost::Timestamp;
+use fairpost_common::text::sanitized_line;
 use fairpost_mime::dsn::Cause;
 use maud::{Markup, html};
 
@@ -18,7 +19,7 @@ use super::{layout, send_again, timeline};
 use crate::common::idn::display_address;
 use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::model::{
-    Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, reference, sanitized_line,
+    Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, reference,
 };
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::staff_actions::StaffAction;

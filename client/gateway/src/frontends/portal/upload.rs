@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
+use fairpost_common::text::sanitized_line;
 use futures::{StreamExt as _, stream};
 use multer::{Field, Multipart};
 use tokio::task::spawn_blocking;
@@ -17,7 +18,7 @@ use super::mailing::personal_files::PerRecipientFiles;
 use super::mailing::table_file;
 use super::visit::{Failure, User};
 use crate::delivery::certify_mail::{max_attachment_bytes, quota_left};
-use crate::model::{domain, sanitized_line};
+use crate::model::domain;
 use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields};
 
 /// The limits on a form without its files.

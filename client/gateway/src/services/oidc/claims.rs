@@ -1,9 +1,10 @@
 //! What the claims of a login say about a person.
 
+use fairpost_common::text::sanitized_line;
 use serde_json::{Map, Value};
 
 use crate::config::Oidc;
-use crate::model::{sanitized_line, spelling};
+use crate::model::spelling;
 
 /// X.520's limit for a common name, with room for an ellipsis.
 const MAX_NAME_CHARS: usize = 63;

@@ -1,6 +1,7 @@
 //! An OpenID provider's metadata (OpenID Connect Discovery 1.0), and calls to its endpoints.
 
 use anyhow::{Context as _, anyhow, ensure};
+use fairpost_common::text::sanitized_line;
 use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -8,7 +9,6 @@ use serde_json::Value;
 use url::{Host, Url};
 
 use super::LoginError;
-use crate::model::sanitized_line;
 
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Stands for the tenant in the issuer of Entra ID's shared endpoints.

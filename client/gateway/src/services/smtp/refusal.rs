@@ -9,11 +9,11 @@
 
 use std::{fmt, io};
 
+use fairpost_common::text::sanitized_line;
 use fairpost_mime::dsn::Cause;
 use smtp_proto::Response;
 
 use super::Error;
-use crate::model::sanitized_line;
 
 /// How many characters of a reply go into logs, notifications and certificates.
 const MAX_QUOTED_CHARS: usize = 900;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fairpost::secret_file::OutputPath;
+use fairpost_common::directories::sync_directory;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open};
 
 use super::SpooledBuffer;
@@ -39,7 +40,7 @@ impl LocalDirectory {
             OutputPath::find(&path)?.write(|file| io::copy(&mut content, file).map(|_| ()))?;
         }
         // The file's content is synced already. Sync its directory entry too.
-        File::open(parent)?.sync_all()?;
+        sync_directory(parent)?;
         Ok(())
     }
 
@@ -81,7 +82,7 @@ impl LocalDirectory {
             directory.ancestors().skip(1).take_while(|ancestor| ancestor.starts_with(&self.0));
         ancestors_within_root.chain(self.0.parent()).try_for_each(|ancestor| {
             let ancestor = if ancestor.as_os_str().is_empty() { Path::new(".") } else { ancestor };
-            File::open(ancestor)?.sync_all()
+            sync_directory(ancestor)
         })
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use bytes::{Bytes, BytesMut};
 use fairpost::spool::Spool;
+use fairpost_common::text::excerpt;
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url, redirect};
 use rusty_s3::actions::{DeleteObject, GetObject, PutObject};
 use rusty_s3::{S3Action, UrlStyle};
@@ -273,8 +274,7 @@ async fn check_status(mut response: Response) -> anyhow::Result<Response> {
     let text = String::from_utf8_lossy(&text);
     let element = |name: &str| {
         let (_, rest) = text.split_once(&format!("<{name}>"))?;
-        rest.split_once("</")
-            .map(|(value, _)| value.chars().filter(|char| !char.is_control()).take(200).collect())
+        rest.split_once("</").map(|(value, _)| excerpt(value, 200))
     };
     let (code, message): (Option<String>, Option<String>) = (element("Code"), element("Message"));
     bail!("the S3 server answers {status}: {} {}", code.unwrap_or_default(), message.unwrap_or_default())

@@ -1,6 +1,7 @@
 //! Reports about mails, kept until their mails are removed.
 
 use fairpost::{Span, Timestamp};
+use fairpost_common::text::sanitized_line;
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
@@ -8,7 +9,7 @@ use super::database::Query;
 use super::{Result, Store, millis, read_count, tasks, time};
 use crate::model::{
     DeliveryReport, Event, EventTopic, Mail, Obstacle, Task, TimelineEntry, TimelineEventKind,
-    sanitized_line, without_secrets,
+    without_secrets,
 };
 
 /// An attempt to answer that began before the deadline has failed by this long after it.

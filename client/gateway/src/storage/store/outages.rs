@@ -3,13 +3,14 @@
 
 use anyhow::{Context as _, ensure};
 use fairpost::Timestamp;
+use fairpost_common::text::sanitized_line;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
 use super::database::{POSTGRES_NOW, Query, database_now};
 use super::{Result, Store, millis, read_count, time};
 use crate::model::task::family;
-use crate::model::{MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord, sanitized_line};
+use crate::model::{MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord};
 
 const MAX_REASON_CHARS: usize = 150;
 /// The mails that were open during a record's period, and have ended since. `+ 0` keeps the planner away from the

@@ -82,7 +82,7 @@ impl Demo {
 fn create_empty_directory(directory: &Path) -> anyhow::Result<PathBuf> {
     let path_text = || directory.display().to_string();
     std::fs::create_dir_all(directory).with_context(path_text)?;
-    if fairpost_api::container_environment::first_entry(directory).with_context(path_text)?.is_some() {
+    if fairpost_common::container_environment::first_entry(directory).with_context(path_text)?.is_some() {
         bail!("{} is not empty; choose another directory, or remove this one first", directory.display());
     }
     hide_from_git(directory).with_context(path_text)?;

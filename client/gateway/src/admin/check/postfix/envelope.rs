@@ -6,6 +6,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use fairpost_common::text::printable;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -85,7 +86,7 @@ async fn try_envelope(relay: SocketAddr, domain: &str) -> io::Result<Trial> {
         match reply.as_bytes().first() {
             Some(b'2') => {}
             Some(b'4' | b'5') => {
-                refusal = Some(reply.replace(char::is_control, " "));
+                refusal = Some(printable(&reply));
                 break;
             }
             _ => return Err(io::ErrorKind::InvalidData.into()),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fairpost_common::text::sanitized_line;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
@@ -10,7 +11,7 @@ use crate::delivery::brand::Brand;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
-use crate::model::{Mail, Purpose, SecondFactor, random_id, reference, sanitized_line};
+use crate::model::{Mail, Purpose, SecondFactor, random_id, reference};
 use crate::services::smtp::{self, Relay, ReturnPath};
 use crate::storage::files::SpooledBuffer;
 

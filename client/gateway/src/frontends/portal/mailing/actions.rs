@@ -4,6 +4,7 @@ use axum::Extension;
 use axum::extract::{Path, Request};
 use axum::http::StatusCode;
 use axum::response::Response;
+use fairpost_common::text::sanitized_line;
 use futures::future::try_join_all;
 use maud::html;
 
@@ -13,8 +14,8 @@ use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::frontends::portal::form::{self, FormView, Problem};
 use crate::frontends::portal::visit::{Failure, PageResult, User, redirect};
 use crate::frontends::portal::{layout, mail};
+use crate::model::Mail;
 use crate::model::mailing::{RowProgress, RowState};
-use crate::model::{Mail, sanitized_line};
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::staff_actions::StaffAction;
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fairpost_common::text::sanitized_line;
 use futures::{StreamExt as _, stream};
 
 use super::columns::column_name;
@@ -16,7 +17,7 @@ use crate::frontends::portal::upload::MAX_FILES;
 use crate::frontends::portal::visit::{Failure, User};
 use crate::frontends::portal::{deadline, letter, send_again};
 use crate::model::mailing::{About, CommonLetter, Mailing, Row};
-use crate::model::{domain, random_id, sanitized_line};
+use crate::model::{domain, random_id};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::{Draft, Fields};
 

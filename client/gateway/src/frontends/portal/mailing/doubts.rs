@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use fairpost_common::text::sanitized_line;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use unicode_normalization::UnicodeNormalization as _;
 
@@ -16,7 +17,7 @@ use crate::delivery::certify_mail::{DailyLimit, SubmissionRejection};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::frontends::portal::{deadline, doubts};
 use crate::model::mailing::Row;
-use crate::model::{domain, is_same, sanitized_line};
+use crate::model::{domain, is_same};
 use crate::storage::store::portal_drafts::Draft;
 
 /// How many rows or placeholders a warning names.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
+use fairpost_common::text::sanitized_line;
 use futures::future::join_all;
 use multer::Field;
 use sha2::{Digest as _, Sha256};
@@ -14,7 +15,7 @@ use tokio::task::spawn_blocking;
 use crate::common::concurrently::MAX_JOBS;
 use crate::delivery::certify_mail::{max_attachment_bytes, quota_left};
 use crate::frontends::portal::visit::{Failure, User};
-use crate::model::{MAX_CONCURRENT_MAIL_BYTES, domain, sanitized_line};
+use crate::model::{MAX_CONCURRENT_MAIL_BYTES, domain};
 use crate::storage::files::EncryptingWriter;
 use crate::storage::store::portal_drafts::Draft;
 

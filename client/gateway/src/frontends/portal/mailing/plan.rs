@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use fairpost_common::text::sanitized_line;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::columns::{Candidates, Columns, has_file_extension, has_mostly, may_be_name};
 use super::table::{self, Line, Table, TooLarge, UNREAD_CELL};
 use crate::frontends::portal::upload::MAX_FILES;
 use crate::model::mailing::{Row, RowContent, StoredFile};
-use crate::model::{address_list, sanitized_line, spelling};
+use crate::model::{address_list, spelling};
 use crate::storage::store::portal_drafts::Fields;
 
 pub(super) const MAX_REFERENCE_CHARS: usize = 200;

@@ -6,6 +6,7 @@ use axum::Extension;
 use axum::extract::{Path, Request};
 use axum::http::StatusCode;
 use axum::response::Response;
+use fairpost_common::text::sanitized_line;
 use maud::{Markup, html};
 
 use super::check::{DraftMailing, Findings};
@@ -18,8 +19,8 @@ use crate::frontends::portal::draft_state::{self, MAX_DRAFTS, Version};
 use crate::frontends::portal::form::{self, FormView};
 use crate::frontends::portal::visit::{Failure, PageResult, User, link, redirect};
 use crate::frontends::portal::{deadline, layout, mail, preview};
+use crate::model::SecondFactor;
 use crate::model::mailing::{Row, StoredFile};
-use crate::model::{SecondFactor, sanitized_line};
 use crate::storage::store::portal_drafts::Draft;
 
 const PAGE_SIZE: usize = 50;

@@ -5,8 +5,9 @@
 use std::collections::BTreeSet;
 
 use fairpost::Address;
+use fairpost_common::text::sanitized_line;
 
-use crate::model::{read_address_list, sanitized_line};
+use crate::model::read_address_list;
 
 pub(super) const MAX_ROWS: usize = 1000;
 pub(super) const MAX_COLUMNS: usize = 100;

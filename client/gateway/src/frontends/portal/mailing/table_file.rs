@@ -3,6 +3,7 @@
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::UTF_8;
+use fairpost_common::text::sanitized_line;
 use maud::{Markup, html};
 use multer::Field;
 use tokio::sync::Mutex;
@@ -10,7 +11,6 @@ use tokio::task::spawn_blocking;
 
 use super::workbook::{self, Refusal};
 use crate::frontends::portal::visit::{Failure, User};
-use crate::model::sanitized_line;
 use crate::storage::store::portal_drafts::Fields;
 
 /// The hidden fields that say how the table was loaded, each with its text.

@@ -14,11 +14,11 @@ use std::io::{Cursor, Read as _};
 use std::iter::repeat_n;
 
 use calamine::{Data, DataRef, Ods, Reader, SheetType, SheetVisible, Xlsx};
+use fairpost_common::text::sanitized_line;
 use quick_xml::events::{BytesStart, Event};
 use zip::ZipArchive;
 
 use super::table::UNREAD_CELL;
-use crate::model::sanitized_line;
 
 pub(super) const MAX_FILE_BYTES: usize = 5_000_000;
 pub(super) const MAX_UNPACKED_BYTES: usize = 25_000_000;

@@ -1,8 +1,12 @@
 //! Atomic, durable writes of files that are not secret: trust files, transcripts and proposals.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
+
+use tempfile::NamedTempFile;
+
+use crate::directories::{directory_of, sync_directory};
 
 /// Writes a file atomically and durably: after a crash or a failure it has either the old or the new content, and on
 /// success the new. Several processes on one machine may write the same file.
@@ -13,27 +17,34 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Like `write`, but streams the content.
 pub fn write_with(
     path: &Path,
-    write_content: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
+    write_content: impl FnOnce(&mut BufWriter<&File>) -> io::Result<()>,
 ) -> io::Result<()> {
-    let directory = fairpost_api::secret_files::directory_of(path);
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}", std::process::id()));
-    let temp_path = directory.join(name);
-    let result = File::create(&temp_path).map(BufWriter::new).and_then(|mut file| {
-        write_content(&mut file)?;
-        file.into_inner()?.sync_all()?;
-        fs::rename(&temp_path, path)
-    });
-    if result.is_err() {
-        // Clean up the temporary file. The caller gets the first error, even if this fails too.
-        let _ = fs::remove_file(&temp_path);
-    }
-    result?;
-    File::open(directory)?.sync_all()
+    let temporary = create_temporary(path)?;
+    let mut writer = BufWriter::new(temporary.as_file());
+    write_content(&mut writer)?;
+    writer.into_inner()?;
+    persist(temporary, path)
+}
+
+/// Creates a file to [`persist`] as `path`, with the mode of any new file. It is removed if it is dropped before.
+pub fn create_temporary(path: &Path) -> io::Result<NamedTempFile> {
+    let mut prefix = path.file_name().unwrap_or_default().to_owned();
+    prefix.push(".");
+    // `tempfile_in` would use mode 0600, and put the random name into every error.
+    tempfile::Builder::new().prefix(&prefix).make_in(directory_of(path), |path| File::create_new(path))
+}
+
+/// Syncs `temporary`, and durably renames it to `path`.
+pub fn persist(temporary: NamedTempFile, path: &Path) -> io::Result<()> {
+    temporary.as_file().sync_all()?;
+    temporary.persist(path)?;
+    sync_directory(directory_of(path))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -56,5 +67,14 @@ mod tests {
         write(&directory, b"text").unwrap_err();
         write(&folder.path().join("nowhere").join("file"), b"text").unwrap_err();
         assert_eq!(names(), ["file", "taken"]);
+    }
+
+    #[test]
+    fn a_file_gets_the_usual_mode() {
+        let folder = tempfile::tempdir().unwrap();
+        let (atomic, plain) = (folder.path().join("atomic"), folder.path().join("plain"));
+        write(&atomic, b"text").unwrap();
+        fs::write(&plain, b"text").unwrap();
+        assert_eq!(fs::metadata(atomic).unwrap().permissions(), fs::metadata(plain).unwrap().permissions());
     }
 }

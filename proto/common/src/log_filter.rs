@@ -1,5 +1,4 @@
-//! Reads log filters so that none hides errors by accident. Not part of the API: it is here because the server and the
-//! gateway use this crate.
+//! Reads log filters so that none hides errors by accident.
 //!
 //! # Specification
 //!

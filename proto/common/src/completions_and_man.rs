@@ -1,4 +1,4 @@
-//! Generates shell completions and man pages. Not part of the API: it is here because all four programs use this crate.
+//! Generates shell completions and man pages.
 
 use std::path::Path;
 use std::{fs, io};

@@ -1,5 +1,4 @@
-//! Keeps the examples in `--help` fit for pasting. Not part of the API: it is here because all four programs use this
-//! crate.
+//! Keeps the examples in `--help` fit for pasting.
 
 use clap::Command;
 

@@ -1,9 +1,8 @@
-//! Permission checks and reading of secret files, shared by all programs.
+//! Permission checks and reading of secret files.
 
 use std::fs::{File, Metadata};
 use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 use std::{env, io};
 
 use zeroize::Zeroizing;
@@ -30,9 +29,4 @@ pub fn read_zeroizing(file: &File, expected: u64, limit: u64) -> io::Result<Zero
     let mut bytes = Zeroizing::new(Vec::with_capacity(expected as usize + 1));
     file.take(limit).read_to_end(&mut bytes)?;
     Ok(bytes)
-}
-
-/// The directory that contains `path`; `.` for a bare file name.
-pub fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
