@@ -55,27 +55,34 @@
 //!
 //! | who | task | API |
 //! |---|---|---|
-//! | everybody | load the cluster's trust file, `cluster.trust` | [`trust`] |
-//! | sender, recipient | keep keys and a certificate | [`Identity`], in a file of mode 0600 |
+//! | everybody | load the cluster's trust file, `cluster.trust` | [`trust::load`] |
+//! | sender, recipient | keep keys and a certificate in a file | [`Identity`] |
 //! | recipient | publish a card | [`Identity::card`], [`Card`] |
-//! | sender | turn a letter into an e-mail that is ready to send | [`seal::email`] |
-//! | sender | do that step by step | [`draft`], [`seal::seal`], [`mail::pack()`] |
-//! | sender | seal a mail for a recipient without a card | [`seal::seal_to_address`] |
+//! | sender | turn a letter into an e-mail that is ready to send | [`seal::email::seal`] |
+//! | sender | seal arbitrary bytes | [`seal::seal`] |
+//! | sender | prove by when a mail existed | [`Client::post`], [`PostingProof`] |
 //! | recipient | inspect it, and open or refuse it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
-//! | sender | prove by when it existed | [`Client::post`], [`PostingProof`] |
-//! | sender | prove its content, accepted or not | [`seal::seal_with_opening`], [`content_proof`] |
-//! | sender | withdraw it, or prove its verdict | [`Client::withdraw`], [`Client::proof`] |
-//! | everybody | extract a card, a certificate or a trust file from a saved mail | [`file_import`] |
-//! | sender, recipient | query its status | [`Client::status`] |
-//! | judge | verify a proof offline | [`verify`], [`evidence_bundle`] |
-//! | judge | learn whom a proof relies on | [`identification`], [`confirmation`] |
+//! | sender, recipient | query its status, or wait for its verdict | [`Client::status`], [`Client::watch`] |
+//! | sender | withdraw it, or fetch the proof of its verdict | [`Client::withdraw`], [`Client::proof`] |
+//! | judge | verify a proof offline | [`verify::verify`] |
+//! | judge | verify what the mail said, accepted or not | [`content_proof::check`] |
 //! | everybody | render a proof as a delivery certificate (PDF) | [`delivery_certificate`] |
 //! | provider, judge | sign that PDF, and verify the signature | [`pades`] |
+//! | everybody | keep an output from replacing a key or evidence | [`output_guard::check`] |
+//! | developer | certify identities for a test | [`ca::Ca`] |
 //!
-//! `examples/first_mail.rs` shows the whole flow on one page. [`ca`] is a CA for development.
+//! `examples/first_mail.rs` shows the whole flow on one page. What these pages do not show serves Fairpost's own
+//! programs, and may change in any release.
 //!
-//! The default feature `pdf` provides [`delivery_certificate`], [`pades`] and [`evidence_bundle`], and links OpenSSL 3.
-//! Only Fairpost's own commands need the other one, `cli`.
+//! # Features
+//!
+//! All are on by default, and the example above needs none.
+//!
+//! | feature | provides |
+//! |---|---|
+//! | `pdf` | [`delivery_certificate`] and [`pades`]; links OpenSSL 3 |
+//! | `pkcs11` | keys in an HSM, for [`pades`] and [`ca`] |
+//! | `cli` | together with the other two, the command `fairpost` |
 //!
 //! # Relies on
 //!
@@ -85,13 +92,14 @@
 //!
 //! # Guarantees
 //!
-//! - Nothing is signed until all possible checks have passed ([`client`], [`sealed_mail`]).
+//! - Nothing is signed until all possible checks have passed ([`client`]).
 //! - No byte of a mail is returned before its content has been verified ([`Client::open`]).
-//! - Memory does not grow with a mail: large data is buffered on disk ([`spool`]).
+//! - Memory does not grow with a mail: large data is buffered on disk ([`Spool`]).
 
 #![deny(missing_docs)]
 
 pub mod client;
+#[cfg(feature = "cli")]
 mod commands;
 mod evidence;
 mod files;
@@ -103,37 +111,69 @@ pub mod seal;
 
 use std::time::SystemTime;
 
-pub use self::commands::interrupt;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub use self::commands::path_args;
-#[doc(hidden)]
-pub use self::commands::{diagnostic_report, local_cluster, sandbox, wrapped_command};
+pub use fairpost_proto::delivery_terms::{Address, AddressError, DeliveryTerms};
+pub use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, KeyId, Protocol, Span, Timestamp, Verdict};
+pub use fairpost_proto::proof::Proof;
+pub use fairpost_proto::proof_of_posting::{PostingProof, VerifiedPosting};
+pub use fairpost_proto::verify;
+
+pub use self::client::Client;
 pub use self::evidence::{content_proof, output_guard};
 #[cfg(feature = "pdf")]
-pub use self::evidence::{delivery_certificate, evidence_bundle, pades};
-#[doc(hidden)]
-pub use self::files::state_directory;
-pub use self::files::{pem, secret_file, spool};
-pub use self::messages::{address, draft, file_import, mail, sealed_mail};
-pub use self::pki::{
-    authentication, ca, certificates, confirmation, identification, identity, public_key_file, trust, x509,
-};
+pub use self::evidence::{delivery_certificate, pades};
+pub use self::files::pem::Error as PemError;
+pub use self::files::secret_file::Error as FileError;
+pub use self::files::spool::Spool;
+#[doc(no_inline)]
+pub use self::identity::Identity;
+pub use self::messages::mail::Error as MimeError;
+pub use self::messages::sealed_mail::{Error as SealedMailError, SealedMail};
+pub use self::pki::certificates::CertificateSummary;
+pub use self::pki::public_key_file::{Card, Error as CardError};
+pub use self::pki::{ca, identity, trust};
+#[doc(no_inline)]
+pub use self::trust::Trust;
 
-pub use client::Client;
-pub use fairpost_proto::delivery_terms::Address;
-pub use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
-pub use fairpost_proto::proof::Proof;
-pub use fairpost_proto::proof_of_posting::PostingProof;
-pub use fairpost_proto::{armor, verify};
-#[doc(no_inline)]
-pub use identity::Identity;
-#[doc(no_inline)]
-pub use public_key_file::Card;
-#[doc(no_inline)]
-pub use sealed_mail::SealedMail;
-#[doc(no_inline)]
-pub use trust::Trust;
+/// What only Fairpost's own programs and tests need. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    #[cfg(feature = "cli")]
+    pub use crate::commands::{
+        diagnostic_report, interrupt, local_cluster, path_args, sandbox, wrapped_command,
+    };
+    #[cfg(feature = "pdf")]
+    pub use crate::evidence::evidence_bundle;
+    pub use crate::files::state_directory;
+    pub use crate::messages::{address, file_import};
+    pub use crate::pki::{authentication, confirmation, identification};
+
+    // The other items of these modules have a documented path.
+
+    pub mod certificates {
+        pub use crate::pki::certificates::{
+            CertificateBundle, Error, MAX_BYTES, UnexpectedContent, read_request, read_revocation_list,
+        };
+    }
+
+    pub mod draft {
+        pub use crate::messages::draft::Draft;
+    }
+
+    pub mod mail {
+        pub use crate::messages::mail::{
+            CoverMail, DetectionMethod, EXTENSION, MAGIC, MAX_FIELD, MAX_FORWARDED, MAX_HEADER, MAX_NESTED,
+            MEDIA_TYPE, SealedPart, find, pack,
+        };
+    }
+
+    pub mod secret_file {
+        pub use crate::files::secret_file::{OutputPath, read, read_bytes};
+    }
+
+    pub mod spool {
+        pub use crate::files::spool::copy;
+    }
+}
 
 /// The current time, from the system clock.
 pub fn now() -> Timestamp {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use ed25519_dalek::pkcs8::DecodePublicKey as _;
 use ed25519_dalek::{SigningKey, VerifyingKey};
-use fairpost::certificates::CertificateBundle;
-use fairpost::file_import;
-use fairpost::identification::TrustedCa;
+use fairpost::internal::certificates::CertificateBundle;
+use fairpost::internal::file_import;
+use fairpost::internal::identification::TrustedCa;
 use fairpost_common::atomic_file;
 use fairpost_node::config::{Raft, parse_key_id};
 use fairpost_proto::armor;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, Parser};
 use cli::{ERROR, ExitError, USAGE, print_stderr};
-use fairpost::path_args::refuse_dash;
+use fairpost::internal::path_args::refuse_dash;
 use fairpost_common::help_examples;
 
 const SUBCOMMANDS: &[SubcommandEntry] = &[

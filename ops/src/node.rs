@@ -28,7 +28,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
-use fairpost::file_import;
+use fairpost::internal::file_import;
 use fairpost_api::tls::{Credentials, Target};
 use fairpost_node::config::{self, Config};
 use fairpost_node::keys::key_share_backup::RESTORED_SHARE;

@@ -4,7 +4,7 @@ mod list;
 
 use std::path::{Path, PathBuf};
 
-use fairpost::certificates::{self, CertificateBundle};
+use fairpost::internal::certificates::{self, CertificateBundle};
 use fairpost_api::v1::RevokeCertificateRequest;
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::Anchor;

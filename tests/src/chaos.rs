@@ -21,8 +21,8 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use fairpost::SealedMail;
 use fairpost::client::{Client, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{Outcome, State};
 use fairpost_node::consensus::log_id_encoding;
 use fairpost_node::consensus::message::Vote as RaftVote;

@@ -25,8 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::Options;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::request::Method;

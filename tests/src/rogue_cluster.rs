@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
+use fairpost::SealedMail;
 use fairpost::client::{Client, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::evidence::{self, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};

@@ -5,10 +5,8 @@ use std::io;
 use std::path::PathBuf;
 
 use fairpost::client::{self, Reason};
-use fairpost::{
-    Verdict, address, ca, certificates, content_proof, delivery_certificate, draft, file_import, identity,
-    mail, public_key_file, seal, sealed_mail, secret_file, trust, verify,
-};
+use fairpost::internal::{address, certificates, file_import};
+use fairpost::{Verdict, ca, content_proof, delivery_certificate, identity, seal, trust, verify};
 use fairpost_proto::{evidence, mail_sealing, proof, proof_of_posting, request};
 use pyo3::exceptions::{PyOSError, PyRuntimeError, PyTimeoutError, PyValueError};
 use pyo3::prelude::*;
@@ -213,11 +211,11 @@ macro_rules! invalid {
 invalid! {
     address::Error: "ADDRESS" {};
     ca::Error: "CERTIFICATE" {};
-    public_key_file::Error: "CARD" {};
+    fairpost::CardError: "CARD" {};
     delivery_certificate::Error: "PROOF" { delivery_certificate::Error::Io(error) => error.into() };
     delivery_certificate::ReadError: "PROOF" { delivery_certificate::ReadError::Io(error) => error.into() };
     certificates::Error: "CERTIFICATE" {};
-    draft::Error: "MAIL" { draft::Error::Io(error) => error.into() };
+    fairpost::seal::email::DraftError: "MAIL" { fairpost::seal::email::DraftError::Io(error) => error.into() };
     identity::CertifyError: "CERTIFICATE" {};
     identity::Error: "IDENTITY" {
         identity::Error::File(error) => error.into(),
@@ -226,7 +224,7 @@ invalid! {
             format!("{address} has no certificate yet: send certificate_request() to a CA, then install() it"),
         )
     };
-    mail::Error: "MAIL" { mail::Error::Io(error) => error.into() };
+    fairpost::MimeError: "MAIL" { fairpost::MimeError::Io(error) => error.into() };
     content_proof::Error: "PROOF" { content_proof::Error::Io(error) => error.into() };
     proof_of_posting::Error: "PROOF" {};
     proof::Error: "PROOF" {};
@@ -248,13 +246,13 @@ invalid! {
         error @ seal::Error::Refused(_) => Error::invalid("EVIDENCE", error)
     };
     mail_sealing::Error: "MAIL" { mail_sealing::Error::Read(error) | mail_sealing::Error::Write(error) => error.into() };
-    sealed_mail::Error: "MAIL" {
-        sealed_mail::Error::Io(error) => error.into(),
-        sealed_mail::Error::Mail(error) => error.into(),
-        sealed_mail::Error::Sealed(error) => error.into()
+    fairpost::SealedMailError: "MAIL" {
+        fairpost::SealedMailError::Io(error) => error.into(),
+        fairpost::SealedMailError::Mail(error) => error.into(),
+        fairpost::SealedMailError::Sealed(error) => error.into()
     };
-    secret_file::Error: "FILE" {
-        secret_file::Error::Io { path, source } => Error::Os(source, Some(path))
+    fairpost::FileError: "FILE" {
+        fairpost::FileError::Io { path, source } => Error::Os(source, Some(path))
     };
     trust::Error: "TRUST" {};
     verify::Error: "PROOF" {

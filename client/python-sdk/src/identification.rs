@@ -1,6 +1,6 @@
 //! The CAs that a proof relies on, as dictionaries for `_results.py`.
 
-use fairpost::identification::{Identification, Parties, TrustedCa};
+use fairpost::internal::identification::{Identification, Parties, TrustedCa};
 use pyo3::prelude::*;
 
 #[derive(IntoPyObject)]

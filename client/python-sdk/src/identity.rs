@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use fairpost::ca::{Ca, Role};
-use fairpost::certificates::{self, CertificateBundle};
-use fairpost::{Card, address, armor, ca};
+use fairpost::internal::address;
+use fairpost::internal::certificates::{self, CertificateBundle};
+use fairpost::{Card, ca};
+use fairpost_proto::armor;
 use pyo3::prelude::*;
 
 use crate::error::{Result, saved_text};

@@ -22,7 +22,7 @@ use pyo3::prelude::*;
 #[pymodule(gil_used = true)]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
-    module.add("MAX_SAVED", fairpost::file_import::MAX_MAIL)?;
+    module.add("MAX_SAVED", fairpost::internal::file_import::MAX_MAIL)?;
     module.add_class::<client::Client>()?;
     module.add_class::<identity::Identity>()?;
     module.add_class::<job::Job>()?;

@@ -3,13 +3,13 @@
 use std::io::{self, Seek as _};
 use std::path::{Path, PathBuf};
 
-use fairpost::draft::Warning;
+use fairpost::internal::address;
+use fairpost::internal::secret_file::OutputPath;
+use fairpost::internal::state_directory::SentMail;
 use fairpost::seal::cover_text::CoverText;
+use fairpost::seal::email::Warning;
 use fairpost::seal::{Addressee, email};
-use fairpost::secret_file::{self, OutputPath};
-use fairpost::spool::Spool;
-use fairpost::state_directory::SentMail;
-use fairpost::{Card, Identity, SealedMail, Span, address, output_guard};
+use fairpost::{Card, Identity, SealedMail, Span, Spool, output_guard};
 use pyo3::prelude::*;
 
 use crate::error::{Error, Result};
@@ -127,8 +127,8 @@ impl SealArguments {
     }
 }
 
-fn explain_store_error(error: secret_file::Error) -> Error {
-    let secret_file::Error::Io { path, source } = error else { return error.into() };
+fn explain_store_error(error: fairpost::FileError) -> Error {
+    let fairpost::FileError::Io { path, source } = error else { return error.into() };
     let message = format!(
         "{source}. The mail's opening can't be stored: pass a path as `opening`, or set XDG_STATE_HOME to a writable \
          directory that you keep"

@@ -5,8 +5,7 @@ use std::io::{self, BufReader, Cursor, Read, Seek, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use fairpost::secret_file::OutputPath;
-use fairpost::spool;
+use fairpost::internal::secret_file::OutputPath;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyBytes;
@@ -17,17 +16,17 @@ use crate::job::CancellationSignal;
 
 /// An unlinked temporary file.
 #[pyclass(module = "fairpost._native", frozen)]
-pub(crate) struct Spool(Mutex<Option<spool::Spool>>);
+pub(crate) struct Spool(Mutex<Option<fairpost::Spool>>);
 
 impl Spool {
-    pub(crate) fn of(spool: spool::Spool) -> Self {
+    pub(crate) fn of(spool: fairpost::Spool) -> Self {
         Self(Mutex::new(Some(spool)))
     }
 
     fn with<T: Send>(
         &self,
         py: Python<'_>,
-        work: impl FnOnce(&mut spool::Spool) -> io::Result<T> + Send,
+        work: impl FnOnce(&mut fairpost::Spool) -> io::Result<T> + Send,
     ) -> Result<T> {
         py.detach(|| Ok(work(lock(&self.0).as_mut().ok_or_else(closed)?)?))
     }
@@ -41,7 +40,7 @@ fn closed() -> Error {
 impl Spool {
     #[new]
     fn new() -> Result<Self> {
-        Ok(Self::of(spool::Spool::new()?))
+        Ok(Self::of(fairpost::Spool::new()?))
     }
 
     fn read(&self, py: Python<'_>, size: u64) -> Result<Vec<u8>> {
@@ -73,7 +72,7 @@ impl Spool {
 pub(crate) enum InputSource {
     Bytes(PyBackedBytes),
     Path(PathBuf),
-    Spool(spool::Spool),
+    Spool(fairpost::Spool),
 }
 
 impl FromPyObject<'_, '_> for InputSource {
@@ -144,7 +143,7 @@ impl<R: Seek> Seek for CancellableReader<'_, R> {
 
 /// Writes `result` to `file`, whole or not at all. Without a file, returns it for Python to copy.
 pub(crate) fn deliver(
-    mut result: spool::Spool,
+    mut result: fairpost::Spool,
     file: Option<OutputPath>,
     cancel: &CancellationSignal,
 ) -> Result<Option<Spool>> {

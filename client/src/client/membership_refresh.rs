@@ -101,26 +101,26 @@ fn is_recent(time: Option<Instant>, max_age: Duration) -> bool {
 
 impl Client {
     /// Fetches the cluster's current membership. The result has the same cluster key, and extends this client's trust
-    /// file. If nobody answers, it is [`Client::known_trust`]. Each server has one
+    /// file. If nobody answers, it is the newest that the client knows. Each server has one
     /// [attempt](super::Options::attempt), which starts after its name lookup.
     ///
     /// Other calls follow reconfigurations automatically. This is for sealing, and for keeping the trust file current:
     /// the addresses in an old one may stop answering. Pass the result to the functions that work offline:
-    /// [`seal`](crate::seal::seal), [`Card::check`](crate::Card::check), [`SealedMail::check`] and
-    /// [`Identity::standing`](crate::Identity::standing).
+    /// [`seal`](crate::seal::seal), [`Card::check`](crate::Card::check) and [`SealedMail::check`].
     ///
-    /// **When dropped:** [`Client::known_trust`] has what was learned until then.
+    /// **When dropped:** the client keeps what it has learned until then.
     pub async fn latest_trust(&self) -> Trust {
         self.refresh_view().await;
         self.known_trust().as_ref().clone()
     }
 
     /// The newest trust file that this client and its clones have learned of. Sends no request.
+    #[doc(hidden)]
     pub fn known_trust(&self) -> Arc<Trust> {
         Arc::clone(&self.latest_config.view.borrow().0)
     }
 
-    /// The last server whose trust file has conflicted with [`Client::known_trust`], if any. Sends no request.
+    /// The last server whose trust file has conflicted with this client's, if any. Sends no request.
     pub fn view_conflict(&self) -> Option<ViewConflict> {
         self.latest_config.refresh_state().conflict.clone()
     }

@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! Servers are tried one after the other, starting with the one that answered last, until an answer verifies: a verdict
-//! with the cluster's token, or a proof that passes [`fairpost_proto::verify`]. When a server has not answered within
+//! with the cluster's token, or a proof that passes [`verify`](crate::verify). When a server has not answered within
 //! [`Options::hedge`], a hedged request goes to the next, and the first verified answer wins. At most `f + 1` requests
 //! are in flight at once, where `f` is the number of servers that may be compromised (`hedging_schedule`). A server
 //! that is down, unresponsive, without a quorum or Byzantine costs only that delay; one that gave an invalid answer is
@@ -22,7 +22,7 @@
 //! Answers that can't be verified are trusted by count (`response_quorum`). A rejection is trusted when more than `f`
 //! servers give it, and is explained in the SDK's own words (`reason`). "Undecided" is trusted when enough servers
 //! report it that at least one of them would be honest and know of a token if there were one
-//! ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of `3f + 1`). With fewer, the state is unknown,
+//! (`q` of `3f + 1`). With fewer, the state is unknown,
 //! and the call fails.
 //!
 //! The members are those of the cluster's newest view, whichever of its trust files the client was given
@@ -40,7 +40,7 @@
 //!   `one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_others_deny`). Either party gets it from `q`
 //!   servers that have the quorum certificate, even if they can't reach each other (test
 //!   `a_mail_opens_and_its_delivery_is_proved_although_no_node_collects_shares`).
-//! - Nothing is signed before the mail has been checked ([`Client::redeem`]; test
+//! - Nothing is signed before the mail has been checked ([`Client::open`]; test
 //!   `no_receipt_is_signed_for_an_invalid_mail`).
 //! - Every call is cancel-safe and idempotent: an exchange has one verdict, and every later call returns the same one.
 //!   A dropped call leaves no task and no timer (`client/tests/promises/cancel.rs`).
@@ -83,8 +83,10 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::Report;
 
 pub use error::{Error, Failure, FailureKind, Fraud, Party, Rejection};
+pub use fairpost_proto::mail_sealing::MalformedContent;
 pub(crate) use membership_refresh::MAX_VIEW_AGE;
 pub use rejection_reason::Reason;
+#[doc(hidden)]
 #[doc(hidden)]
 pub use retrying_call::retry_delay;
 pub use revocation::CertificateRevocation;
@@ -155,6 +157,7 @@ pub struct Outcome {
     /// The verdict.
     pub verdict: Verdict,
     /// The cluster's token for it. For [`Verdict::Released`] it opens the mail.
+    #[doc(hidden)]
     pub token: Token,
     /// The signed object on which the verdict is based (NRR, withdrawal or refusal), as received. It is `None` for
     /// [`Verdict::Expired`]; after the view's retention period, when the cluster has deleted it; and for a recipient if
@@ -217,35 +220,31 @@ impl Client {
         Ok(Self { trust, latest_config, options, node_list })
     }
 
-    /// The trust file that this client was created with. [`Client::known_trust`] adds the views that it has learned
+    /// The trust file that this client was created with. [`Client::latest_trust`] adds the views that it has learned
     /// since.
     pub fn trust(&self) -> &Trust {
         &self.trust
     }
 
-    /// Accepts the mail as its recipient: signs the receipt and submits it. For [`Verdict::Released`] the token in the
-    /// answer opens the mail ([`SealedMail::unlock`]). An existing verdict is a result, not an error.
-    ///
-    /// **When dropped:** the receipt may have been submitted, and the mail be released. Call again to get the verdict.
-    ///
-    /// # Errors
-    ///
-    /// Any [`Error`] but [`Error::Undecided`] and [`Error::Fraud`]. Errors about the mail are returned before anything
-    /// is signed.
+    /// Like [`Client::open`], but does not decrypt. For [`Verdict::Released`] the token in the answer opens the mail
+    /// ([`SealedMail::unlock`]).
+    #[doc(hidden)]
     pub async fn redeem(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_for_receipt(identity, mail).await?;
         let receipt = identity.sign(Nrr(MailReference::to(mail.nro())))?;
         self.submit(Method::Redeem, identity, mail, receipt.bytes().to_vec()).await
     }
 
-    /// Calls [`Client::redeem`], and decrypts the mail if it is released. Decrypting a large mail blocks the calling
-    /// task; if that matters, call `redeem`, and run `SealedMail::unlock` on another thread.
+    /// Accepts the mail as its recipient: signs the receipt, submits it, and decrypts the mail if it is released. An
+    /// existing verdict is a result, not an error. Decrypting a large mail blocks the calling task.
     ///
-    /// **When dropped:** as [`Client::redeem`]. Nothing of the mail has been returned; call again to get it.
+    /// **When dropped:** the receipt may have been submitted, and the mail be released. Nothing of the mail has been
+    /// returned; call again to get it.
     ///
     /// # Errors
     ///
-    /// Those of [`Client::redeem`], and [`Error::Fraud`] if the sender encrypted something other than what it signed.
+    /// Any [`Error`] but [`Error::Undecided`]. Errors about the mail are returned before anything is signed, except
+    /// [`Error::Fraud`]: the sender has encrypted something other than what it signed.
     /// [`Error::Io`] may come after the receipt was recorded, and then says so: call again once there is disk space for
     /// the mail.
     pub async fn open(&self, identity: &Identity, mail: &mut SealedMail) -> Result<OpenOutcome, Error> {
@@ -286,7 +285,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Those of [`Client::redeem`].
+    /// Those of [`Client::open`], except [`Error::Fraud`].
     pub async fn refuse(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Recipient)?;
@@ -300,7 +299,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Those of [`Client::redeem`].
+    /// Those of [`Client::open`], except [`Error::Fraud`].
     pub async fn withdraw(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Sender)?;
@@ -315,7 +314,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Those of [`Client::redeem`].
+    /// Those of [`Client::open`], except [`Error::Fraud`].
     pub async fn status(&self, identity: &Identity, mail: &SealedMail) -> Result<Option<Outcome>, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Either)?;
@@ -482,6 +481,7 @@ impl Client {
 /// # Errors
 ///
 /// [`Error::Stranger`] if `identity` is not the recipient, and [`Error::Sealed`] if the lock is invalid.
+#[doc(hidden)]
 pub fn lock_for_recipient(identity: &Identity, mail: &SealedMail) -> Result<EncryptedFileKey, Error> {
     check_party(identity, mail, Party::Recipient)?;
     Ok(mail.lock_for(identity.sealing_key())?)

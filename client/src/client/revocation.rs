@@ -48,6 +48,7 @@ impl Client {
 
     /// How many servers of the [known view](Self::known_trust) respond, for monitoring. It does not show that they
     /// can reach each other.
+    #[doc(hidden)]
     pub async fn reachable_servers(&self) -> usize {
         let is_reachable = |channel| async move {
             // The only call that needs neither an identity nor a mail.

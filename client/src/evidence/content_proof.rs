@@ -11,7 +11,7 @@
 //! | 32 | the salt |
 //! | the rest | the mail, byte for byte |
 //!
-//! [`seal_with_opening`](crate::seal::seal_with_opening) writes it. It is not encrypted: **whoever has it can read the
+//! [`email::seal`](crate::seal::email::seal) writes it. It is not encrypted: **whoever has it can read the
 //! mail** without signing a receipt.
 //!
 //! # Guarantees
@@ -33,10 +33,13 @@ use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visi
 /// The first bytes of an opening.
 pub const MAGIC: &[u8] = crate::messages::file_import::OPENING_MAGIC;
 /// The usual file name.
+#[doc(hidden)]
 pub const FILE_NAME: &str = "message.opening";
 /// The media type, for attachments.
+#[doc(hidden)]
 pub const MEDIA_TYPE: &str = "application/vnd.fairpost.opening";
 /// How many bytes precede the mail.
+#[doc(hidden)]
 pub const HEADER_BYTES: usize = MAGIC.len() + 32 + Salt::SIZE;
 
 /// Why an opening is rejected.

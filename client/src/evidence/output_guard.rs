@@ -40,6 +40,7 @@ pub fn check(path: &Path) -> Result<Option<Warning>, Error> {
 /// # Errors
 ///
 /// Those of [`check`].
+#[doc(hidden)]
 pub fn check_for(path: &Path, content: &mut (impl Read + Seek)) -> Result<(), Error> {
     let result = check(path).map(drop);
     let mut has_same_content = || {
@@ -59,6 +60,7 @@ pub fn check_for(path: &Path, content: &mut (impl Read + Seek)) -> Result<(), Er
 }
 
 /// Whether two outputs would go to one regular file, which need not exist yet.
+#[doc(hidden)]
 pub fn is_same_file(first: &Path, second: &Path) -> bool {
     match (fs::metadata(first), fs::metadata(second)) {
         (Ok(first), Ok(second)) => {

@@ -2,9 +2,10 @@
 //!
 //! May use: nothing else.
 
+#[cfg_attr(not(feature = "pkcs11"), allow(dead_code, reason = "signatures need most of it"))]
 pub(crate) mod der;
-pub mod pem;
+pub(crate) mod pem;
 pub(crate) mod proof_head;
-pub mod secret_file;
-pub mod spool;
+pub(crate) mod secret_file;
+pub(crate) mod spool;
 pub mod state_directory;

@@ -1,6 +1,6 @@
 //! PEM (RFC 7468) for files that contain secrets: supports several blocks in one text, and leaves no copies in memory.
 //!
-//! Only the error type is exported. For data that is not secret, see [`crate::armor`].
+//! For data that is not secret, see [`fairpost_proto::armor`].
 
 use std::collections::BTreeSet;
 

@@ -49,6 +49,7 @@ impl Spool {
     /// # Errors
     ///
     /// If `input` can't be read, or the spool can't be written.
+    #[doc(hidden)]
     pub fn of(input: impl Read) -> io::Result<Self> {
         let mut spool = Self::new()?;
         copy(input, &mut spool)?;

@@ -6,7 +6,7 @@
 //!
 //! ```
 //! # use std::io::Cursor;
-//! use fairpost::draft::Draft;
+//! use fairpost::internal::draft::Draft;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let sent = "From: anna@example.org\nTo: ben@example.net\nBcc: lawyer@example.com\nSubject: Notice\n\nJune.\n";

@@ -3,7 +3,7 @@
 //! May use: `files`.
 
 pub mod address;
-pub mod draft;
+pub(crate) mod draft;
 pub mod file_import;
-pub mod mail;
-pub mod sealed_mail;
+pub(crate) mod mail;
+pub(crate) mod sealed_mail;

@@ -120,8 +120,8 @@ impl SealedMail {
     ///
     /// The header is enough for [`Client::status`], [`Client::watch`], [`Client::withdraw`], [`Client::refuse`] and
     /// [`Client::proof`]. If the lock was cut off as well, a proof under CMP2 requires
-    /// [`ContentDisclosure::Acceptance`]. [`Client::open`], [`Client::redeem`], [`SealedMail::part`] and
-    /// [`SealedMail::unlock`] fail: they require the whole mail, from [`SealedMail::read`].
+    /// [`ContentDisclosure::Acceptance`]. [`Client::open`] and [`SealedMail::part`] fail: they require the whole mail,
+    /// from [`SealedMail::read`].
     ///
     /// [`Client::status`]: crate::Client::status
     /// [`Client::watch`]: crate::Client::watch
@@ -129,7 +129,6 @@ impl SealedMail {
     /// [`Client::refuse`]: crate::Client::refuse
     /// [`Client::proof`]: crate::Client::proof
     /// [`Client::open`]: crate::Client::open
-    /// [`Client::redeem`]: crate::Client::redeem
     /// [`ContentDisclosure::Acceptance`]: crate::client::ContentDisclosure::Acceptance
     ///
     /// # Errors
@@ -172,6 +171,7 @@ impl SealedMail {
 
     /// Whether the whole mail was read, and its body is the one that the sender signed. False after
     /// [`SealedMail::read_header`].
+    #[doc(hidden)]
     pub const fn is_whole(&self) -> bool {
         self.is_whole
     }
@@ -180,6 +180,7 @@ impl SealedMail {
     /// the cluster, even for a proof. Afterwards [`SealedMail::part`], [`SealedMail::unlock`] and
     /// [`Client::open`](crate::Client::open) fail: they require the mail to be read again.
     #[must_use]
+    #[doc(hidden)]
     pub fn without_part(self) -> Self {
         Self { sealed_part: None, ..self }
     }
@@ -203,6 +204,7 @@ impl SealedMail {
 
     /// The lock: the mail's file key, encrypted to the cluster's future token. In CMP2 it is decrypted from the copy
     /// for `key`.
+    #[doc(hidden)]
     pub fn lock_for(&self, key: &SealingKey) -> Result<EncryptedFileKey, mail_sealing::Error> {
         match &self.age_header {
             Some(age_header) => age_header.stanza.lock_for(key),
@@ -211,6 +213,7 @@ impl SealedMail {
     }
 
     /// The sender's signed statement (NRO).
+    #[doc(hidden)]
     pub const fn nro(&self) -> &Signed<Nro> {
         &self.nro
     }
@@ -234,13 +237,14 @@ impl SealedMail {
     ///
     /// # Errors
     ///
-    /// When it can't be read, or was discarded ([`SealedMail::without_part`]).
+    /// When it can't be read, or only the header was read.
     pub fn part(&mut self) -> io::Result<&mut Spool> {
         self.seek_sealed_part(0)
     }
 
     /// Decrypts the mail with a verified token, and returns its length. What was written to `out` is valid only if this
     /// returns `Ok`.
+    #[doc(hidden)]
     pub fn unlock(
         &mut self,
         lock: &EncryptedFileKey,

@@ -9,10 +9,11 @@
 //! Anybody who can read its key can issue any certificate. A real cluster names the CA of a provider, who checks that
 //! an address belongs to the applicant.
 
+#[cfg(feature = "pkcs11")]
 mod hsm;
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::{SigningKey, VerifyingKey, pkcs8};
@@ -31,10 +32,10 @@ use zeroize::Zeroizing;
 use crate::files::der;
 use crate::files::{pem, secret_file};
 use crate::pki::authentication::Authentication;
-use crate::pki::certificates::fields;
 use crate::pki::identification::OperatorId;
 use crate::pki::{confirmation, x509};
 
+#[cfg(feature = "pkcs11")]
 pub use hsm::Pkcs11Key;
 
 /// The file name of the CA's certificate.
@@ -124,8 +125,10 @@ pub enum Role<'r> {
     /// A sender or a recipient.
     User,
     /// A recipient who was authenticated in this way, with a second provider's signed [`confirmation`] if there is one.
+    #[doc(hidden)]
     Recipient(&'r Authentication, Option<&'r [u8]>),
     /// The provider itself, to sign confirmations. No customer may get such a certificate.
+    #[doc(hidden)]
     Confirmer,
 }
 
@@ -133,17 +136,23 @@ pub enum Role<'r> {
 #[derive(Clone, Copy)]
 pub struct Ca<'c> {
     folder: &'c Path,
+    #[cfg(feature = "pkcs11")]
     hsm: Option<&'c Pkcs11Key>,
 }
 
 impl<'c> Ca<'c> {
     /// The CA in the directory `folder`.
     pub const fn new(folder: &'c Path) -> Self {
-        Self { folder, hsm: None }
+        Self {
+            folder,
+            #[cfg(feature = "pkcs11")]
+            hsm: None,
+        }
     }
 
     /// Uses this key instead of the file [`KEY`]. [`Ca::init`] then has the HSM generate a P-256 key that can't be
     /// extracted. Failures of the HSM are reported as [`Error::Io`].
+    #[cfg(feature = "pkcs11")]
     pub const fn with_hsm(self, hsm: Option<&'c Pkcs11Key>) -> Self {
         Self { hsm, ..self }
     }
@@ -158,6 +167,7 @@ impl<'c> Ca<'c> {
     }
 
     /// Like [`Ca::init`], and states in the certificate who runs the CA.
+    #[doc(hidden)]
     pub fn init_for_operator(
         &self,
         operator: Option<&OperatorId>,
@@ -180,19 +190,7 @@ impl<'c> Ca<'c> {
         let extension =
             |id: &OperatorId| CustomExtension::from_oid_content(OperatorId::EXTENSION, id.to_der());
         parameters.custom_extensions.extend(operator.map(extension));
-        let certificate = if let Some(hsm) = self.hsm {
-            let signed = hsm
-                .generate()
-                .and_then(|public_key| hsm.sign_with(&public_key, |key| parameters.self_signed(key)));
-            signed.map_err(|source| self.hsm_error(source))?
-        } else {
-            let key = SigningKey::generate(&mut OsRng);
-            let certificate = parameters.self_signed(&x509::Signer::new(&key)).map_err(Error::Certificate)?;
-            let mut text = Zeroizing::new(String::with_capacity(512));
-            x509::append_key(&mut text, &key)?;
-            secret_file::create(&folder.join(KEY), &text)?;
-            certificate
-        };
+        let certificate = self.generate_key_and_self_sign(&parameters)?;
         let path = folder.join(CERTIFICATE);
         let write_result =
             File::create_new(&path).and_then(|mut file| file.write_all(certificate.pem().as_bytes()));
@@ -222,19 +220,15 @@ impl<'c> Ca<'c> {
             anchor if now.plus(days_span(days)) <= anchor.not_after() => Ok(anchor),
             anchor => Err(Error::Days { days, not_after: anchor.not_after() }),
         };
-        let Some(hsm) = self.hsm else {
-            let ca_key = read_key(&self.folder.join(KEY))?;
-            let signed = sign(&parameters, &key, &checked_anchor()?, x509::Signer::new(&ca_key));
-            return Ok(signed.map_err(Error::Certificate)?.pem());
-        };
-        let anchor = checked_anchor()?;
-        let public_key = fields::public_key(anchor.der()).unwrap_or_default();
-        let signed = hsm.sign_with(public_key, |signer| sign(&parameters, &key, &anchor, signer));
-        let certificate = signed.map_err(|source| self.hsm_error(source))?;
-        if !anchor.has_issued(certificate.der()) {
-            return Err(self.hsm_error(io::Error::other("the key in the HSM does not match ca.crt")));
+        #[cfg(feature = "pkcs11")]
+        if let Some(hsm) = self.hsm {
+            let issued = hsm.issue(&parameters, &key, &checked_anchor()?);
+            let certificate = issued.map_err(|source| Error::Io { path: self.folder.to_owned(), source })?;
+            return Ok(certificate.pem());
         }
-        Ok(certificate.pem())
+        let ca_key = read_key(&self.folder.join(KEY))?;
+        let signed = sign(&parameters, &key, &checked_anchor()?, x509::Signer::new(&ca_key));
+        Ok(signed.map_err(Error::Certificate)?.pem())
     }
 
     /// Issues a user's certificate for `address` from a certificate request in PEM. Returns it in PEM.
@@ -261,6 +255,7 @@ impl<'c> Ca<'c> {
     }
 
     /// Reads the CA's own certificate.
+    #[doc(hidden)]
     pub fn anchor(&self) -> Result<Anchor, Error> {
         let path = self.folder.join(CERTIFICATE);
         let bytes = fs::read(&path).map_err(|source| Error::Io { path: path.clone(), source })?;
@@ -270,8 +265,21 @@ impl<'c> Ca<'c> {
             .map_err(Error::Anchor)
     }
 
-    fn hsm_error(&self, source: io::Error) -> Error {
-        Error::Io { path: self.folder.to_owned(), source }
+    fn generate_key_and_self_sign(
+        &self,
+        parameters: &CertificateParams,
+    ) -> Result<rcgen::Certificate, Error> {
+        #[cfg(feature = "pkcs11")]
+        if let Some(hsm) = self.hsm {
+            let signed = hsm.generate_and_self_sign(parameters);
+            return signed.map_err(|source| Error::Io { path: self.folder.to_owned(), source });
+        }
+        let key = SigningKey::generate(&mut OsRng);
+        let certificate = parameters.self_signed(&x509::Signer::new(&key)).map_err(Error::Certificate)?;
+        let mut text = Zeroizing::new(String::with_capacity(512));
+        x509::append_key(&mut text, &key)?;
+        secret_file::create(&self.folder.join(KEY), &text)?;
+        Ok(certificate)
     }
 }
 
@@ -432,7 +440,7 @@ mod tests {
         let (_, blocks) = pem::parse(&request).unwrap();
         let mut der = blocks[0].bytes.to_vec();
         *der.last_mut().unwrap() ^= 1;
-        let forged = crate::armor::encode(&blocks[0].label, &der);
+        let forged = fairpost_proto::armor::encode(&blocks[0].label, &der);
         assert!(matches!(
             Ca::new(folder.path()).issue_for_request(&alice, &forged, 30, now),
             Err(Error::Request(_))

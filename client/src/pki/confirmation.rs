@@ -152,7 +152,7 @@ pub fn embedded_in(chain: &Chain) -> Option<&[u8]> {
 }
 
 /// Verifies a confirmation for a verified NRO at the time `at`. For the one in a proof, use
-/// [`Parties::of_proof`](crate::identification::Parties::of_proof), which also compares the choice with the verdict.
+/// [`Parties::of_proof`](super::identification::Parties::of_proof), which also compares the choice with the verdict.
 ///
 /// # Errors
 ///

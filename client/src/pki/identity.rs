@@ -14,10 +14,10 @@
 //!
 //! - The file has mode 0600, and is refused if other users can access it ([`Identity::create`], [`Identity::load`];
 //!   test `an_identity_that_others_may_read_is_refused`).
-//! - A certificate in it is for its key and its address ([`Identity::certify`], [`Identity::load`]; test
+//! - A certificate in it is for its key and its address ([`Identity::install`], [`Identity::load`]; test
 //!   `a_certificate_for_another_key_or_address_is_rejected`).
 //! - A certificate whose signature does not verify under its issuer's never replaces another one
-//!   ([`Identity::certify`]; tests in `tests/promises/identity.rs`).
+//!   (`Identity::certify`; tests in `tests/promises/identity.rs`).
 
 mod install_certificate;
 mod parse;
@@ -39,7 +39,10 @@ use rcgen::{
 };
 use zeroize::Zeroizing;
 
+pub use crate::pki::x509::Error as ChainError;
+#[doc(hidden)]
 pub use install_certificate::{CertifyError, InstallResult};
+#[doc(hidden)]
 pub use validity::{CertificateSummary, Validity, ValidityProblem};
 
 use crate::files::{pem, secret_file};
@@ -219,9 +222,6 @@ impl Identity {
     }
 
     /// Installs the certificates in a PEM text, if they are valid for the identity's key and its address now.
-    ///
-    /// [`Identity::certify`] reads every format that CAs send, checks that a cluster trusts the result, and reports
-    /// more.
     pub fn install(&mut self, certificates: &str, now: Timestamp) -> Result<(), Error> {
         let bundle = CertificateBundle::read(certificates.as_bytes()).map_err(|error| match error {
             certificates::Error::Damaged(problem) => x509::Error::Pem(problem),
@@ -291,16 +291,19 @@ impl Identity {
     }
 
     /// The key that decrypts this identity's copy of a mail's lock (CMP2).
+    #[doc(hidden)]
     pub const fn sealing_key(&self) -> &SealingKey {
         &self.sealing_key
     }
 
     /// The certificate chain, or `Error::NoCertificate` if none is installed.
+    #[doc(hidden)]
     pub fn chain(&self) -> Result<&Chain, Error> {
         self.chain.as_ref().ok_or_else(|| Error::NoCertificate(self.address.clone()))
     }
 
     /// Signs `payload` with this identity's key.
+    #[doc(hidden)]
     pub fn sign<P: Payload<Signer = Chain>>(&self, payload: P) -> Result<Signed<P>, Error> {
         Ok(Signed::sign_as(payload, self.chain()?.clone(), &self.key)?)
     }

@@ -4,11 +4,14 @@
 
 pub mod authentication;
 pub mod ca;
-pub mod certificates;
+pub(crate) mod certificates;
 pub mod confirmation;
 pub mod identification;
 pub mod identity;
+#[cfg(feature = "pkcs11")]
 pub(crate) mod pkcs11;
-pub mod public_key_file;
+pub(crate) mod public_key_file;
+#[cfg(any(feature = "pdf", feature = "pkcs11"))]
+pub(crate) mod signature_scheme;
 pub mod trust;
-pub mod x509;
+pub(crate) mod x509;

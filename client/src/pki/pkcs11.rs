@@ -17,8 +17,8 @@ use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
 use fairpost_proto::ids::Digest;
 
+use super::signature_scheme::{Hash, Scheme};
 use mechanism::Connection;
-pub(crate) use mechanism::{Hash, Scheme};
 
 /// A module's state is global to the process, so all keys in it share one lock: none must finalize the module while
 /// another one signs.

@@ -58,6 +58,7 @@ impl Card {
     }
 
     /// The public key to which CMP2 encrypts the owner's copy of the lock.
+    #[doc(hidden)]
     pub fn sealing_key(&self) -> SealingPublicKey {
         self.0.payload().sealing_key
     }

@@ -1,7 +1,7 @@
 //! The trust file, `cluster.trust`: a cluster's public key and members, which a client or a verifier must get from a
 //! trusted source.
 //!
-//! The file is one [`armor`] block that contains an encoded [`Trust`].
+//! The file is one PEM block that contains an encoded [`Trust`].
 
 use std::fs::File;
 use std::io;
@@ -56,6 +56,7 @@ pub struct ViewConflict {
 
 impl ViewConflict {
     /// The conflict with this server.
+    #[doc(hidden)]
     pub fn new(server: &Member) -> Self {
         Self { name: server.name.clone(), address: server.address.clone() }
     }
@@ -90,6 +91,7 @@ pub fn save(path: &Path, trust: &Trust) -> Result<(), Error> {
 }
 
 /// The path at which [`keep`] caches this cluster's trust file.
+#[doc(hidden)]
 pub fn kept(folder: &Path, trust: &Trust) -> PathBuf {
     folder.join(format!("{}.trust", trust.cluster()))
 }
@@ -100,7 +102,7 @@ pub fn newest(folder: &Path, trust: Trust) -> Trust {
     load(&kept(folder, &trust)).ok().filter(|cached| cached.continues(&trust)).unwrap_or(trust)
 }
 
-/// Caches a trust file at the path [`kept`], for [`newest`], so that a trust file from years ago still leads to today's
+/// Caches a trust file in `folder`, for [`newest`], so that a trust file from years ago still leads to today's
 /// servers.
 pub fn keep(folder: &Path, trust: &Trust) -> Result<(), Error> {
     let path = kept(folder, trust);

@@ -1,19 +1,15 @@
 //! A custom text for the cover mail around a sealed part, in any language.
 //!
 //! ```
-//! use fairpost::mail::CoverMail;
 //! use fairpost::seal::cover_text::CoverText;
+//! use fairpost::seal::email;
 //!
-//! # fn pack(cover: &CoverMail<'_>, sealed: &[u8]) -> Result<Vec<u8>, fairpost::mail::Error> {
-//! let wording = CoverText::new(
+//! let mut options = email::Options::default();
+//! options.cover = Some(CoverText::new(
 //!     "Einschreiben von {from}",
 //!     "Sie haben ein Einschreiben. Es öffnet sich, wenn Sie den Empfang bestätigen,\n\
 //!      spätestens am {expires}.\n\nVorgang: {exchange}",
-//! );
-//! let mut mail = Vec::new();
-//! wording.pack(cover, sealed, &mut mail)?;
-//! # Ok(mail)
-//! # }
+//! ));
 //! ```
 //!
 //! # Guarantees
@@ -30,10 +26,10 @@ use mail_builder::headers::text::Text;
 
 use crate::messages::mail::{self, CoverMail};
 
-/// A custom text for the cover mail, which replaces the English text of [`mail::pack()`].
+/// A custom text for the cover mail, which replaces the English default.
 ///
 /// The placeholders `{from}`, `{to}`, `{expires}` and `{exchange}` are replaced everywhere with the values in the
-/// [`CoverMail`].
+/// mail's terms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoverText {
     subject: String,
@@ -59,6 +55,7 @@ impl CoverText {
     /// # Errors
     ///
     /// Those of [`mail::pack()`].
+    #[doc(hidden)]
     pub fn pack(&self, cover: &CoverMail<'_>, sealed: impl Read, out: impl Write) -> Result<(), mail::Error> {
         let placeholders = placeholder_values(cover);
         let text =

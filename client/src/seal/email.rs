@@ -12,12 +12,14 @@ use super::cover_text::CoverText;
 use super::{Addressee, Sealed};
 use crate::files::secret_file::{self, OutputPath};
 use crate::files::spool::{self, Spool};
-use crate::messages::draft::{self, Draft, FileKind, Warning};
+use crate::messages::draft::Draft;
 use crate::messages::file_import::secret::Secret;
 use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::messages::mail::{self, CoverMail};
 use crate::messages::sealed_mail::{self, SealedMail};
 use crate::pki::identity::Identity;
+
+pub use crate::messages::draft::{Error as DraftError, FileKind, Warning};
 
 /// How many attachments are remembered for a warning.
 const MAX_ATTACHMENT_NAMES: usize = 100;
@@ -31,7 +33,7 @@ pub enum Error {
     IdentityAsContent,
     /// The letter is empty, or can't be read.
     #[error(transparent)]
-    Draft(#[from] draft::Error),
+    Draft(#[from] DraftError),
     /// Signing or encrypting failed.
     #[error(transparent)]
     Seal(#[from] super::Error),

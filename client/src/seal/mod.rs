@@ -1,11 +1,8 @@
 //! Sealing a mail: draws up the terms, encrypts the mail, and signs the sender's statement (NRO). No server is
 //! contacted.
 //!
-//! [`email::seal`] makes an e-mail that is ready to send. The other items here are its steps.
-//!
-//! [`seal`] accepts arbitrary bytes, and requires the recipient's card; [`seal_to_address`] works without a card. Mail
-//! written by users should go through a [`Draft`](crate::draft::Draft) first, which removes private header fields and
-//! collects warnings for the sender; [`clock_skew`] tells whether this machine has the right time, and [`cover_text`]
+//! [`email::seal`] turns a letter into an e-mail that is ready to send, and makes its opening. [`seal()`] seals
+//! arbitrary bytes as they are. [`clock_skew`] tells whether this machine has the right time, and [`cover_text`]
 //! customizes the text of the cover mail.
 
 // May use: `client`, `evidence`, `pki`, `messages`, `files`.
@@ -87,14 +84,17 @@ impl Default for Options {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Addressee<'t> {
-    /// The owner of a card, as in [`seal`].
+    /// The owner of a card.
     Card(&'t Card),
-    /// Anybody with a valid certificate for an address, as in [`seal_to_address`]. Requires [`Protocol::Cmp1`].
+    /// Anybody with a valid certificate for an address, even one that is issued later. Requires
+    /// [`Protocol::Cmp1`].
     Address(&'t Address),
     /// The holder of one signing key, which may be certified for the address later. Requires [`Protocol::Cmp1`].
+    #[doc(hidden)]
     Key(&'t Address, KeyId),
     /// An identity whose keys the sealer knows, and which may be certified later. It needs no card for
     /// [`Protocol::Cmp2`].
+    #[doc(hidden)]
     Identity(&'t Identity),
 }
 
@@ -106,6 +106,7 @@ pub struct Sealed {
     /// The exchange that the terms define.
     pub exchange: ExchangeId,
     /// The sender's NRO, which is in the sealed mail, too.
+    #[doc(hidden)]
     pub nro: Signed<Nro>,
     /// The length of the sealed body in bytes.
     pub length: u64,
@@ -113,8 +114,8 @@ pub struct Sealed {
 
 /// Seals `mail` from `identity` to the owner of `card`: writes the sealed part to `out`.
 ///
-/// Reads the mail twice, and spools the sealed body to disk; memory does not grow with the mail. To send the sealed
-/// part as a mail, pass it through [`crate::mail::pack()`].
+/// Reads the mail twice, and spools the sealed body to disk; memory does not grow with the mail. It makes no
+/// [opening](crate::content_proof), and keeps private header fields, so prefer [`email::seal`] for a letter.
 ///
 /// # Errors
 ///
@@ -132,35 +133,15 @@ pub fn seal(
     Ok(sealed)
 }
 
-/// Seals `mail` from `identity` to an address alone: writes the sealed part to `out`.
-///
-/// Any certificate for the address that the cluster trusts can sign the receipt, even one that is issued after the mail
-/// was sealed. Only [`Protocol::Cmp1`] works without the recipient's keys: anybody with the sealed mail can read it
-/// once it is released, so seal with [`seal`] if you have a card. Otherwise it behaves like that function.
-///
-/// # Errors
-///
-/// Any [`Error`] but [`Error::Card`]; [`Error::Io`] of the kind `InvalidInput` for options with [`Protocol::Cmp2`],
-/// which [`Options::default`] has. Then nothing is written.
-pub fn seal_to_address(
-    identity: &Identity,
-    recipient: &Address,
-    trust: &Trust,
-    options: Options,
-    mail: impl Read + Seek,
-    out: impl Write,
-) -> Result<Sealed, Error> {
-    let (sealed, _) = seal_for(identity, Addressee::Address(recipient), trust, options, mail, out)?;
-    Ok(sealed)
-}
-
-/// Seals as [`seal`] or [`seal_to_address`] does, and writes the mail's [opening](crate::content_proof) to `opening`.
+/// Seals as [`seal`] does, for any addressee, and writes the mail's opening to `opening`.
 ///
 /// The opening can't be made later, and is for the sender alone. Reads the mail a third time.
 ///
 /// # Errors
 ///
-/// Those of [`seal`] and [`seal_to_address`]. Discard both outputs then.
+/// Those of [`seal`], and [`Error::Io`] of the kind `InvalidInput` if the addressee does not fit the protocol.
+/// Discard both outputs then.
+#[doc(hidden)]
 pub fn seal_with_opening(
     identity: &Identity,
     to: Addressee<'_>,

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fairpost::SealedMail;
 use fairpost::delivery_certificate::{self, Certificate, Contents, Language, ReadError};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 use fairpost_proto::ids::{Protocol, Verdict};

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use fairpost::ca::Ca;
-use fairpost::mail::{self, CoverMail, MAGIC};
+use fairpost::internal::mail::{self, CoverMail, MAGIC};
 use fairpost::{Card, Identity, SealedMail, trust};
 use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_hostile::{Target, run};

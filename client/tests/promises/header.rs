@@ -2,9 +2,9 @@
 
 use std::io::{self, Cursor};
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, ContentDisclosure, Error, Event, Options};
-use fairpost::mail::{self, CoverMail};
-use fairpost::sealed_mail::{self, SealedMail};
+use fairpost::internal::mail::{self, CoverMail};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 use fairpost_proto::ids::{Protocol, Verdict};
@@ -83,7 +83,10 @@ async fn a_mail_truncated_after_its_nro_is_still_identified() {
     for cut in [body, body + 1, body + 30, header_end - 1, header_end, header_end + 1, sealed.len() - 1] {
         let mail = SealedMail::read_header(&sealed[..cut]).unwrap();
         assert_eq!(mail.lock_for(world.sender.sealing_key()).is_ok(), cut >= header_end, "{cut}");
-        assert!(matches!(SealedMail::read(&sealed[..cut]), Err(sealed_mail::Error::Body { .. })), "{cut}");
+        assert!(
+            matches!(SealedMail::read(&sealed[..cut]), Err(fairpost::SealedMailError::Body { .. })),
+            "{cut}"
+        );
     }
     // A proof of acceptance needs no lock.
     let whole = SealedMail::read(sealed.as_slice()).unwrap();
@@ -152,5 +155,5 @@ fn read_header_reads_little_beyond_the_header() {
     assert!(rest.len() > sealed.len() - 64 * 1024, "{} of {}", rest.len(), sealed.len());
     // An ordinary mail is rejected here too.
     let plain = b"Subject: x\r\n\r\nbody".as_slice();
-    assert!(matches!(SealedMail::read_header(plain), Err(sealed_mail::Error::Mail(_))));
+    assert!(matches!(SealedMail::read_header(plain), Err(fairpost::SealedMailError::Mail(_))));
 }

@@ -4,8 +4,8 @@
 
 use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 
-use fairpost::spool::Spool;
-use fairpost::{SealedMail, mail, seal};
+use fairpost::internal::mail;
+use fairpost::{SealedMail, Spool, seal};
 use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_proto::ids::{Protocol, Verdict};
 

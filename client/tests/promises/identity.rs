@@ -6,11 +6,12 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairpost::certificates::{self, CertificateBundle, UnexpectedContent, read_request};
+use fairpost::Address;
 use fairpost::identity::{CertifyError, Identity};
+use fairpost::internal::certificates::{self, CertificateBundle, UnexpectedContent, read_request};
 use fairpost::trust::{self, Trust};
-use fairpost::{Address, armor};
 use fairpost_fixtures::cluster::offline;
+use fairpost_proto::armor;
 use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::Parameters;
 use rcgen::{

@@ -2,7 +2,8 @@
 
 use std::io::{self, Read, Seek, SeekFrom};
 
-use fairpost::draft::{Draft, Warning};
+use fairpost::internal::draft::Draft;
+use fairpost::seal::email::Warning;
 
 use crate::own_process::{in_own_process, peak_memory};
 

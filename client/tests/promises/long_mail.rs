@@ -2,7 +2,7 @@
 
 use std::io::{self, BufReader, Read, Write};
 
-use fairpost::mail::{self, CoverMail, MAGIC};
+use fairpost::internal::mail::{self, CoverMail, MAGIC};
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 

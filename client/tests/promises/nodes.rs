@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, ContentDisclosure, Error, FailureKind, OpenOutcome, Options, Reason};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::{
     Dead, ForgedEvidence, Hanging, Honest, Impostor, InventedNro, LiesOnce, Rejecting, Silent,
     SwappedVerdict, Unavailable, Undecided, Withholding, WrongToken,

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, ContentDisclosure, Error, Event, FailureKind, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::{
     Cut, Dead, Far, Firewalled, Forever, Hanging, Honest, Overloaded, Unavailable,
 };

@@ -9,8 +9,8 @@ use std::process::Command;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairpost::ca::{Ca, Role};
-use fairpost::sealed_mail::SealedMail;
-use fairpost::{Card, file_import, mail, trust};
+use fairpost::internal::{file_import, mail};
+use fairpost::{Card, SealedMail, trust};
 use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::Claim;
@@ -130,7 +130,7 @@ fn cover_mail(world: &MockCluster) -> (String, Vec<u8>) {
     (String::from_utf8(packed).unwrap(), part)
 }
 
-fn find(file: &[u8]) -> Result<Vec<u8>, mail::Error> {
+fn find(file: &[u8]) -> Result<Vec<u8>, fairpost::MimeError> {
     let mut part = Vec::new();
     mail::find(file, &mut part).map(|_| part)
 }

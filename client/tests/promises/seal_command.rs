@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Output;
 
+use fairpost::SealedMail;
 use fairpost::identity::Identity;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::{MockCluster, certified};
 use fairpost_proto::ids::{Protocol, Verdict};
 

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use fairpost::sealed_mail::{self, SealedMail};
-use fairpost::{Address, Identity, seal};
+use fairpost::{Address, Identity, SealedMail, seal};
 use fairpost_fixtures::mock_cluster::{MAIL, MockCluster, with_certificate};
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
@@ -39,8 +38,16 @@ fn an_address_alone_opens_for_any_valid_certificate() {
     let options = seal::Options { protocol: Protocol::Cmp1, ..seal::Options::default() };
     let mut bytes = Vec::new();
     let (recipient, mail) = (world.recipient.address(), std::io::Cursor::new(MAIL));
-    let sealed =
-        seal::seal_to_address(&world.sender, recipient, &world.trust, options, mail, &mut bytes).unwrap();
+    let sealed = seal::seal_with_opening(
+        &world.sender,
+        seal::Addressee::Address(recipient),
+        &world.trust,
+        options,
+        mail,
+        &mut bytes,
+        std::io::sink(),
+    )
+    .unwrap();
     assert_eq!((&sealed.terms.recipient.address, sealed.terms.recipient.key), (recipient, None));
 
     let mut mail = SealedMail::read(bytes.as_slice()).unwrap();
@@ -76,7 +83,15 @@ fn an_address_alone_has_no_cmp2() {
     let world = MockCluster::new();
     let (mail, mut out) = (std::io::Cursor::new(MAIL), Vec::new());
     let (recipient, options) = (world.recipient.address(), seal::Options::default());
-    let refused = seal::seal_to_address(&world.sender, recipient, &world.trust, options, mail, &mut out);
+    let refused = seal::seal_with_opening(
+        &world.sender,
+        seal::Addressee::Address(recipient),
+        &world.trust,
+        options,
+        mail,
+        &mut out,
+        std::io::sink(),
+    );
     let message = refused.unwrap_err().to_string();
     assert!(message.contains("card") && message.contains("CMP1"), "{message}");
     assert_eq!(out, b"", "nothing may be written");
@@ -100,7 +115,7 @@ fn any_changed_byte_is_rejected() {
         assert!(SealedMail::read(changed.as_slice()).is_err(), "byte {offset}");
     }
     let cut = &bytes[..bytes.len() - 1];
-    assert!(matches!(SealedMail::read(cut), Err(sealed_mail::Error::Body { .. })));
+    assert!(matches!(SealedMail::read(cut), Err(fairpost::SealedMailError::Body { .. })));
 }
 
 #[test]

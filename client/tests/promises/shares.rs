@@ -4,8 +4,8 @@
 use std::io::Read as _;
 use std::time::{Duration, Instant};
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, ContentDisclosure, Error, Event, Failure, FailureKind, OpenOutcome, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::{
     Cut, Dead, FewVotes, ForgedEvidence, Hanging, Honest, Late, Rejecting, Silent, Stuck, SwappedVerdict,
     Undecided, WrongShare, WrongToken,

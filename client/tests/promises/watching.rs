@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use fairpost::SealedMail;
 use fairpost::client::{Error, Event, Options, Outcome, Reason, Watch};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::{
     Babbling, Behind, Cut, Dead, Dropping, Forever, ForgedEvidence, Full, Hanging, Honest, Rejecting, Silent,
     Stuck, SwappedVerdict, Unavailable, Undecided, WrongToken,

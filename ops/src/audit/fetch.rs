@@ -11,7 +11,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use fairpost::interrupt;
+use fairpost::internal::interrupt;
 use fairpost_api::v1::Holding;
 use fairpost_node::host::resource_usage;
 use fairpost_proto::cluster_config::Member;

@@ -7,8 +7,7 @@
 use std::io::Cursor;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use fairpost::public_key_file::{self, Card};
-use fairpost::{identity, seal};
+use fairpost::{Card, identity, seal};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::delivery_terms::{self, DeliveryTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::evidence::{MailReference, Nro, Nrr};
@@ -38,7 +37,7 @@ pub enum Error {
     Identity(#[from] identity::Error),
     /// The recipient's card is invalid.
     #[error(transparent)]
-    Card(#[from] public_key_file::Error),
+    Card(#[from] fairpost::CardError),
     /// Sealing the mail failed.
     #[error(transparent)]
     Seal(#[from] seal::Error),

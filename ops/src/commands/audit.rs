@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::Parser;
-use fairpost::interrupt;
+use fairpost::internal::interrupt;
 use fairpost_common::output::{json, print};
 use fairpost_ops::audit::{self, AuditInput, LogDirectory, Report};
 use fairpost_ops::cluster::Cluster;

@@ -8,7 +8,8 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser;
-use fairpost::{Address, address, ca, certificates};
+use fairpost::internal::{address, certificates};
+use fairpost::{Address, ca};
 use fairpost_common::output::print;
 use fairpost_ops::{operator, revocation, settings};
 

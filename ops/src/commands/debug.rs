@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost::interrupt;
+use fairpost::internal::interrupt;
 use fairpost_api::v1::LogFilter;
 use fairpost_common::log_filter;
 use fairpost_common::output::print;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Parser};
-use fairpost::interrupt;
+use fairpost::internal::interrupt;
 use fairpost_common::output::print;
 use fairpost_node::config::Config;
 use fairpost_node::keys::{BackupKey, Passphrase, backup_record, read_passphrase};

@@ -19,7 +19,7 @@ mod machine;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use fairpost::diagnostic_report::{Finding, Report, Severity};
+pub use fairpost::internal::diagnostic_report::{Finding, Report, Severity};
 use fairpost_proto::ids::Timestamp;
 
 use crate::cluster::{Cluster, newest_trust_from};

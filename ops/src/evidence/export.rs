@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use fairpost::interrupt;
+use fairpost::internal::interrupt;
 use fairpost_api::v1::{ExportEvidenceRequest, ExportEvidenceResponse};
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::evidence_log::split;

@@ -291,6 +291,7 @@ pub fn verify_with_mail<R: Read + Seek, W: Write>(
 /// Opens the sealed mail in `container` with the release token, which the caller has checked, and compares its content
 /// with what the terms commit to. In CMP2 `lock` is decrypted from a party's own copy. Returns the mail's length.
 /// Fails with `Disclosure` if that lock is missing or wrong, and with `Garbage` if the content is not what was signed.
+#[doc(hidden)]
 pub fn open<R: Read + Seek, W: Write>(
     mut container: R,
     terms: &DeliveryTerms,
@@ -337,6 +338,7 @@ pub(crate) fn verified_body_offset<R: Read + Seek>(
 }
 
 /// Checks that `token` is the cluster's signature for this verdict on this exchange.
+#[doc(hidden)]
 pub fn check_token(
     key: &PublicKey,
     cluster: ClusterId,

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::{CommandResult, Outcome, PartyRequest, State};
 use fairpost_proto::evidence::{MailReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{ExchangeId, Verdict};

@@ -5,7 +5,7 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::{GetClosingResponse, Outcome, ProofParts, State};
 use fairpost_node::store::{MemoryBudget, PastEpochStore};
 use fairpost_proto::evidence_log::VerdictRecord;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::SuspectRequest;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_node::config::Config;

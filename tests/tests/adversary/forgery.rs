@@ -1,7 +1,7 @@
 //! Tests that a Byzantine member cannot obtain a verdict by forging receipts, withdrawals or refusals, or by altering
 //! what others have signed.
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::delivery_terms::DeliveryTerms;

@@ -1,6 +1,6 @@
 //! Tests that a Byzantine member cannot release a mail without a receipt.
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{Outcome, State};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};

@@ -10,8 +10,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::threshold_signing::Token;

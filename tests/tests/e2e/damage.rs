@@ -6,7 +6,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::damage::{flip_bit, largest_table};
 use fairpost_tests::{

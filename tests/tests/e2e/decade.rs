@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{
     Cluster, DEADLINE, Parties, Settings, ctl, open, prove, test_mail, wait_for_epoch_start,

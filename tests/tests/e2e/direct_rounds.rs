@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Instant;
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_node::store::DatabaseKind;
 use fairpost_proto::ids::{Protocol, Span, Verdict};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey as _;
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::consensus_client::ConsensusClient;
 pub(crate) use fairpost_fixtures::files::copy;
 use fairpost_node::config::Config;

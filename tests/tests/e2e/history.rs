@@ -5,8 +5,8 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, Error, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::history_server::{History, HistoryServer};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, ContentDisclosure, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, open, test_mail, wait_for_proofs};
 

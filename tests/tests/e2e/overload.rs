@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::identity::Identity;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer};
 use fairpost_api::v1::State;
 use fairpost_proto::evidence::{MailReference, Nrr};

@@ -10,8 +10,8 @@ use std::fs;
 use std::io::{Cursor, Read as _};
 use std::path::Path;
 
+use fairpost::SealedMail;
 use fairpost::client::Error;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::threshold_signing::Token;

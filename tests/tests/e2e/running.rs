@@ -4,8 +4,8 @@ use std::fs;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use fairpost::SealedMail;
 use fairpost::client::Client;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{NodeStatus, ShareState, State};
 use fairpost_node::config::Config;
 use fairpost_node::store::DatabaseKind;

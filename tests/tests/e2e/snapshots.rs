@@ -5,7 +5,7 @@ mod retention;
 
 use std::fs;
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{ForwardRequest, NodeStatus, State};

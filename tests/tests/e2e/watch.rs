@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, Event, Options, Outcome, Watch};
 use fairpost::identity::Identity;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_node::config::Config;

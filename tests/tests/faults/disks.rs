@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use fairpost::SealedMail;
 use fairpost::client::{Client, ContentDisclosure, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::Verdict;
 use fairpost_tests::fault_injection::{Disk, FaultCluster};

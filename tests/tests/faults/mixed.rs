@@ -2,7 +2,7 @@
 //! serve every proof.
 
 use anyhow::{Context as _, ensure};
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_tests::damage::flip_bit;
 use fairpost_tests::fault_injection::{FaultCluster, Link, Network, command};
 use fairpost_tests::{Settings, binary, eventually, get_proof, wait_for_epoch_start};

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use fairpost::SealedMail;
 use fairpost::client::Client;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::fault_injection::FaultCluster;
 use fairpost_tests::{eventually, open, prove, test_mail};

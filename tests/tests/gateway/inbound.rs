@@ -2,7 +2,7 @@
 
 use std::io::Cursor;
 
-use fairpost::seal::{Options, seal_to_address};
+use fairpost::seal::{Addressee, Options, seal_with_opening};
 use fairpost::{Address, SealedMail};
 use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::evidence::Nro;
@@ -31,7 +31,16 @@ async fn customers_get_inbound_mails_with_their_own_link() {
     let options = Options { protocol: Protocol::Cmp1, ..Options::default() };
     let mut part = Vec::new();
     let text = Cursor::new("Subject: Lease\n\nThe lease ends.\n");
-    let sealed = seal_to_address(&eve, &bea, &provider.cluster.trust, options, text, &mut part).unwrap();
+    let sealed = seal_with_opening(
+        &eve,
+        Addressee::Address(&bea),
+        &provider.cluster.trust,
+        options,
+        text,
+        &mut part,
+        std::io::sink(),
+    )
+    .unwrap();
     provider
         .postfix
         .deliver_inbound("eve@example.net", &["bea@example.com"], &pack(&sealed.terms, &part))
@@ -150,9 +159,16 @@ async fn recipients_get_certificates_of_other_providers_mails() {
         certified_identity(&provider.cluster.ca_directory(), "eve@example.net", 30, fairpost::now()).unwrap();
     let (to, mut part) = (Address::parse("bea@example.com").unwrap(), Vec::new());
     let options = Options { protocol: Protocol::Cmp1, ..Options::default() };
-    let sealed =
-        seal_to_address(&eve, &to, &provider.cluster.trust, options, Cursor::new(PLAIN_MAIL), &mut part)
-            .unwrap();
+    let sealed = seal_with_opening(
+        &eve,
+        Addressee::Address(&to),
+        &provider.cluster.trust,
+        options,
+        Cursor::new(PLAIN_MAIL),
+        &mut part,
+        std::io::sink(),
+    )
+    .unwrap();
     provider
         .postfix
         .deliver_inbound("eve@example.net", &[to.as_str()], &pack(&sealed.terms, &part))

@@ -1,6 +1,6 @@
 //! Helpers that compose test mails and read their headers.
 
-use fairpost::mail::CoverMail;
+use fairpost::internal::mail::CoverMail;
 use fairpost_proto::delivery_terms::DeliveryTerms;
 
 /// Wraps a sealed part in a cover mail, as another provider would send it.
@@ -15,7 +15,7 @@ pub(crate) fn pack(terms: &DeliveryTerms, part: &[u8]) -> String {
         date: terms.created,
     };
     let mut mail = Vec::new();
-    fairpost::mail::pack(&cover, part, &mut mail).unwrap();
+    fairpost::internal::mail::pack(&cover, part, &mut mail).unwrap();
     String::from_utf8(mail).unwrap()
 }
 

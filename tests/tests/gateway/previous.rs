@@ -3,7 +3,7 @@
 use std::io::Cursor;
 use std::net::Ipv4Addr;
 
-use fairpost::seal::{Options, seal_to_address};
+use fairpost::seal::{Addressee, Options, seal_with_opening};
 use fairpost::{Address, Protocol};
 use fairpost_fixtures::postgres;
 use fairpost_tests::fault_injection::command;
@@ -56,7 +56,16 @@ async fn the_last_release_breaks_no_hold_and_undoes_no_erasure() {
         certified_identity(&provider.cluster.ca_directory(), "eve@example.net", 30, fairpost::now()).unwrap();
     let (options, mut part) = (Options { protocol: Protocol::Cmp1, ..Options::default() }, Vec::new());
     let (bea, letter) = (Address::parse(BEA).unwrap(), Cursor::new("Subject: Lease\r\n\r\nIt ends.\r\n"));
-    let sealed = seal_to_address(&eve, &bea, &provider.cluster.trust, options, letter, &mut part).unwrap();
+    let sealed = seal_with_opening(
+        &eve,
+        Addressee::Address(&bea),
+        &provider.cluster.trust,
+        options,
+        letter,
+        &mut part,
+        std::io::sink(),
+    )
+    .unwrap();
     let deliver = async || {
         provider
             .postfix

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::ensure;
 use clap::Args;
-use fairpost::identification::OperatorId;
+use fairpost::internal::identification::OperatorId;
 use fairpost_gateway::services::user_certificate_ca::{self, HsmToken};
 
 use super::output::print;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use clap::Args;
-use fairpost::sandbox::Settings;
+use fairpost::internal::sandbox::Settings;
 use fairpost_common::log_filter;
 use fairpost_gateway::admin::demo::{self, DemoMode, Options};
 use tracing_subscriber::filter::LevelFilter;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use clap::{ArgGroup, Args};
-use fairpost::{Address, Timestamp, address};
+use fairpost::internal::address;
+use fairpost::{Address, Timestamp};
 use fairpost_gateway::admin::export::{ExportSummary, export, export_mails};
 use fairpost_gateway::delivery::gateway::Gateway;
 use fairpost_gateway::delivery::support;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use fairpost::identification::OperatorId;
+use fairpost::internal::identification::OperatorId;
 use fairpost_gateway::admin::init::{self, InitOptions};
 use fairpost_gateway::services::user_certificate_ca::read_operator_id;
 

@@ -2,7 +2,8 @@
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
-use fairpost::{Timestamp, address};
+use fairpost::Timestamp;
+use fairpost::internal::address;
 use fairpost_common::text::printable;
 use fairpost_gateway::delivery::erasure;
 use fairpost_gateway::delivery::gateway::Gateway;

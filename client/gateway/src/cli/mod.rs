@@ -32,7 +32,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use fairpost::path_args::refuse_dash;
+use fairpost::internal::path_args::refuse_dash;
 use fairpost_common::help_examples;
 use fairpost_gateway::config::{self, Config};
 use fairpost_gateway::delivery::gateway::Gateway;

@@ -1,7 +1,7 @@
 //! `fairpost-gateway status`.
 
 use clap::Args;
-use fairpost::address;
+use fairpost::internal::address;
 use fairpost_common::text::printable;
 use fairpost_gateway::config::Config;
 use fairpost_gateway::model::Mail;

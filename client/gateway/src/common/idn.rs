@@ -27,7 +27,7 @@ mod tests {
 
     #[test]
     fn only_unmistakable_domains_are_decoded() {
-        let display = |typed| display_address(fairpost::address::read(typed).unwrap().as_str());
+        let display = |typed| display_address(fairpost::internal::address::read(typed).unwrap().as_str());
         for typed in
             ["a@müller-2.example", "a@straße.example", "a@kjær.example", "a@пример.рф", "a@例え.example"]
         {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
 use serde::{Deserialize, Serialize};
 
 use super::{Config, Error};

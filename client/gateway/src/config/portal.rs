@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
 use serde::{Deserialize, Serialize};
 use url::Url;
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use fairpost::armor;
+use fairpost_proto::armor;
 use toml_edit::{ImDocument, Item};
 
 use super::{Config, Error};

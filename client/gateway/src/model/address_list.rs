@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
 use fairpost_common::text::sanitized_line;
 
 use super::{domain, is_same};

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use fairpost::address;
+use fairpost::internal::address;
 use fairpost_common::text::sanitized_line;
 use jiff::civil::Date;
 use unicode_normalization::UnicodeNormalization as _;

@@ -21,9 +21,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use fairpost::confirmation::{self, Confirmation, Confirmed};
-use fairpost::identification::TrustedCa;
-use fairpost::{Address, Timestamp, secret_file};
+use fairpost::internal::confirmation::{self, Confirmation, Confirmed};
+use fairpost::internal::identification::TrustedCa;
+use fairpost::internal::secret_file;
+use fairpost::{Address, Timestamp};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{Payload as _, Signed};
 use fairpost_proto::evidence::Nro;

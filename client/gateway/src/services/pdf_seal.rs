@@ -1,8 +1,9 @@
 //! The provider's PAdES seal on delivery certificates.
 
 use anyhow::{Context as _, bail};
+use fairpost::Timestamp;
+use fairpost::internal::secret_file;
 use fairpost::pades::{self, Level, PdfSigner, PdfSigningKey, SealedPdf};
-use fairpost::{Timestamp, secret_file};
 use tokio::sync::Mutex;
 
 use crate::common::metrics;

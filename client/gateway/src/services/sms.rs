@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairpost::secret_file;
+use fairpost::internal::secret_file;
 use fairpost_common::text::sanitized_line;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, Url, redirect};

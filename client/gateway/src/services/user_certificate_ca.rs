@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, bail, ensure};
 use fairpost::ca::{self, Ca, Role};
-use fairpost::identification::{OperatorId, TrustedCa};
+use fairpost::internal::identification::{OperatorId, TrustedCa};
 use fairpost::{Address, Identity, Span, Timestamp, Trust};
 use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::View;

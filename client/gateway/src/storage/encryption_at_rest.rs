@@ -19,7 +19,7 @@ use age::stream::{StreamReader, StreamWriter};
 use age::x25519::{Identity, Recipient};
 use age::{Decryptor, Encryptor};
 use anyhow::{Context as _, anyhow, bail};
-use fairpost::secret_file;
+use fairpost::internal::secret_file;
 use zeroize::Zeroizing;
 
 use own_keys::OwnKeys;

@@ -17,7 +17,7 @@ mod tests;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use fairpost::spool::Spool;
+use fairpost::Spool;
 use tokio::task::spawn_blocking;
 
 pub(crate) use bulk_writer::BulkWriter;

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 use fairpost::ca::{self, Ca, Role};
-use fairpost::sandbox::{Sandbox, Settings};
-use fairpost::{Address, Identity, trust, wrapped_command};
+use fairpost::internal::sandbox::{Sandbox, Settings};
+use fairpost::internal::wrapped_command;
+use fairpost::{Address, Identity, trust};
 use tokio::sync::oneshot;
 
 use crate::exit::Exit;

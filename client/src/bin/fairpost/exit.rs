@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use fairpost::delivery_certificate::ReadError;
-use fairpost::{client, pades, sealed_mail};
+use fairpost::{client, pades};
 use fairpost_proto::{evidence, misconduct, proof, proof_of_posting, verify};
 
 /// The codes, for `--help`.
@@ -92,9 +92,9 @@ pub(crate) fn of(error: &anyhow::Error) -> Exit {
                 _ => Exit::Invalid,
             };
         }
-        if let Some(error) = cause.downcast_ref::<sealed_mail::Error>() {
+        if let Some(error) = cause.downcast_ref::<fairpost::SealedMailError>() {
             return match error {
-                sealed_mail::Error::Mail(_) | sealed_mail::Error::Io(_) => Exit::Error,
+                fairpost::SealedMailError::Mail(_) | fairpost::SealedMailError::Io(_) => Exit::Error,
                 _ => Exit::Invalid,
             };
         }

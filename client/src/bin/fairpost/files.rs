@@ -10,16 +10,13 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::client::{Client, Options};
-use fairpost::draft::Warning;
-use fairpost::file_import::{self, FileType};
 use fairpost::identity::Identity;
-use fairpost::output_guard;
-pub(crate) use fairpost::path_args::named;
-use fairpost::public_key_file::Card;
-use fairpost::sealed_mail::SealedMail;
-use fairpost::secret_file::OutputPath;
-use fairpost::spool::Spool;
+use fairpost::internal::file_import::{self, FileType};
+pub(crate) use fairpost::internal::path_args::named;
+use fairpost::internal::secret_file::OutputPath;
+use fairpost::seal::email::Warning;
 use fairpost::trust::{self, Trust};
+use fairpost::{Card, SealedMail, Spool, output_guard};
 use fairpost_proto::ids::{ExchangeId, Span};
 
 use crate::duration::span;
@@ -361,7 +358,11 @@ pub(crate) fn write_guarded(path: &Path, result: &mut Spool) -> anyhow::Result<(
 
 /// Copies byte for byte, except to a terminal, where a mail could inject escape sequences.
 fn copy(result: &mut impl Read, out: &mut (impl Write + IsTerminal)) -> io::Result<()> {
-    if out.is_terminal() { display(result, out) } else { fairpost::spool::copy(result, out).map(drop) }
+    if out.is_terminal() {
+        display(result, out)
+    } else {
+        fairpost::internal::spool::copy(result, out).map(drop)
+    }
 }
 
 /// The maximum number of bytes of a line that are displayed at once.

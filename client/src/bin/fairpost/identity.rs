@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Subcommand;
-use fairpost::certificates::{self, CertificateBundle};
+use fairpost::ca;
 use fairpost::identity::{CertifyError, Identity, InstallResult};
-use fairpost::{address, ca};
+use fairpost::internal::address;
+use fairpost::internal::certificates::{self, CertificateBundle};
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::Timestamp;
 

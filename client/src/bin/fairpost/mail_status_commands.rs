@@ -8,8 +8,8 @@ use clap::Args;
 use fairpost::client::{self, ContentDisclosure};
 use fairpost::delivery_certificate::Certificate;
 use fairpost::identity::Identity;
-use fairpost::sealed_mail::SealedMail;
-use fairpost::{PostingProof, state_directory};
+use fairpost::internal::state_directory;
+use fairpost::{PostingProof, SealedMail};
 use fairpost_proto::ids::{Protocol, Verdict};
 use serde::Serialize;
 

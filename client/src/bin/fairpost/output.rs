@@ -1,7 +1,7 @@
 //! The output format: a table for people, or JSON for programs (stable and versioned).
 
 use clap::Args;
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_common::output::{self, Format};
 use fairpost_proto::ids::Verdict;
 use serde::Serialize;

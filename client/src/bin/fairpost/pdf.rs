@@ -7,8 +7,10 @@ use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{ArgGroup, Args};
 use fairpost::delivery_certificate::{self, Certificate, FallbackFont, Language, MAX_SEALED, TimeZone};
+use fairpost::internal::certificates;
 use fairpost::pades::{PdfSigner, PdfSigningKey};
-use fairpost::{SealedMail, armor, certificates, content_proof};
+use fairpost::{SealedMail, content_proof};
+use fairpost_proto::armor;
 use fairpost_proto::ids::ExchangeId;
 use zeroize::Zeroizing;
 

@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::builder::FalseyValueParser;
 use clap::{ArgGroup, Args, ValueEnum};
-use fairpost::draft::Warning;
 use fairpost::identity::Identity;
-use fairpost::seal::{self, email};
-use fairpost::state_directory::SentMail;
+use fairpost::internal::address;
+use fairpost::internal::state_directory::SentMail;
+use fairpost::seal;
+use fairpost::seal::email::{self, Warning};
 use fairpost::trust::Trust;
-use fairpost::{Address, address, output_guard};
+use fairpost::{Address, output_guard};
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
 

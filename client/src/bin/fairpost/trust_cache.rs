@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use fairpost::client::{Client, Options};
+use fairpost::internal::state_directory;
 use fairpost::seal::clock_skew::ClockSkew;
-use fairpost::state_directory;
 use fairpost::trust::{self, Trust, ViewConflict};
 
 use crate::files::{block_on, load_trust};

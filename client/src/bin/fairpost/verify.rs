@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
-use fairpost::authentication::Authentication;
-use fairpost::evidence_bundle::EvidenceBundle;
-use fairpost::identification::Parties;
+use fairpost::internal::authentication::Authentication;
+use fairpost::internal::evidence_bundle::EvidenceBundle;
+use fairpost::internal::identification::Parties;
+use fairpost::internal::{confirmation, file_import, state_directory};
 use fairpost::pades::TrustedCas;
-use fairpost::spool::Spool;
 use fairpost::trust::Trust;
-use fairpost::{PostingProof, confirmation, content_proof, file_import, state_directory};
+use fairpost::{PostingProof, Spool, content_proof};
 use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::mail_sealing;

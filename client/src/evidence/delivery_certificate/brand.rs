@@ -114,11 +114,13 @@ impl Logo {
     }
 
     /// The original file.
+    #[doc(hidden)]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// `image/png` or `image/jpeg`.
+    #[doc(hidden)]
     pub const fn media_type(&self) -> &'static str {
         self.media_type
     }

@@ -54,9 +54,15 @@ use fairpost_proto::verify;
 pub use brand::{Brand, Logo, SettingError, TimeZone};
 pub use fonts::FallbackFont;
 pub(crate) use read::read_all;
-pub use read::{Contents, ReadError, read, read_with_pdf};
+#[doc(hidden)]
+pub use read::read_with_pdf;
+pub use read::{Contents, ReadError, read};
+#[doc(hidden)]
 pub use statement::Statement;
-pub use texts::{Language, Texts};
+pub use texts::Language;
+#[doc(hidden)]
+pub use texts::Texts;
+#[doc(hidden)]
 pub use timeline::{Event, EventKind};
 
 use crate::evidence::content_proof;
@@ -210,12 +216,14 @@ impl<'c> Certificate<'c> {
     /// States that the sender's provider withdrew the mail because it could not be delivered. The proof does not show
     /// the reason, so the page marks it as the provider's statement. Other verdicts are not affected.
     #[must_use]
+    #[doc(hidden)]
     pub const fn undeliverable(self) -> Self {
         Self { is_undeliverable: true, ..self }
     }
 
     /// Uses these texts instead of those of [`Certificate::language`].
     #[must_use]
+    #[doc(hidden)]
     pub const fn texts(self, texts: &'c Texts) -> Self {
         Self { texts: Some(texts), ..self }
     }
@@ -255,18 +263,21 @@ impl<'c> Certificate<'c> {
     /// Makes the recipient's copy. Unless the mail was released, it has no sealed mail, opening, subject or
     /// description.
     #[must_use]
+    #[doc(hidden)]
     pub const fn for_recipient(self) -> Self {
         Self { is_for_recipient: true, ..self }
     }
 
     /// Prints the provider's timeline, sorted by time. Beyond 60 events, repeated ones are omitted.
     #[must_use]
+    #[doc(hidden)]
     pub const fn events(self, events: &'c [Event]) -> Self {
         Self { events, ..self }
     }
 
     /// Prints further statements of the provider, in this order.
     #[must_use]
+    #[doc(hidden)]
     pub const fn statements(self, statements: &'c [Statement]) -> Self {
         Self { provider_statements: statements, ..self }
     }
@@ -274,6 +285,7 @@ impl<'c> Certificate<'c> {
     /// States that the provider has authenticated the recipient who signed. A method in the recipient's X.509
     /// certificate replaces this one. Without this call, the page attributes that method to the CA.
     #[must_use]
+    #[doc(hidden)]
     pub const fn authentication(self, authentication: Method) -> Self {
         Self { authentication: Some(authentication), ..self }
     }

@@ -24,7 +24,7 @@ pub enum ReadError {
     /// Reading failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The enclosing mail exceeds a limit of [`crate::mail`].
+    /// The enclosing mail exceeds a limit of the MIME reader.
     #[error(transparent)]
     Mail(mail::Error),
     /// The file exceeds the size limit.

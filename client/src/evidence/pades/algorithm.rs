@@ -11,7 +11,7 @@ use openssl::sign::{RsaPssSaltlen, Signer, Verifier};
 use super::cms::VerifyError;
 use super::der::{self, Element, NULL, elements, oid, sequence};
 use super::x509;
-use crate::pki::pkcs11::{Hash, Scheme};
+use crate::pki::signature_scheme::{Hash, Scheme};
 
 pub(super) const UNSUPPORTED_KEY: &str =
     "neither RSA of 2048 to 8192 bits nor ECDSA on P-256, P-384, P-521 or brainpoolP256r1, P384r1 or P512r1";

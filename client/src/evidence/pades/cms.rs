@@ -8,7 +8,7 @@ use openssl::hash::MessageDigest;
 use super::algorithm::{self, Algorithm};
 use super::der::{self, Element, elements, oid, sequence};
 use super::x509;
-use crate::pki::pkcs11::Hash;
+use crate::pki::signature_scheme::Hash;
 
 /// The most certificates that are read from a signature.
 pub(super) const MAX_CERTIFICATES: usize = 16;

@@ -246,8 +246,9 @@ async fn fetch_revocation_status(
         (revocation::read_ocsp(&bytes, certificate, issuer), bytes)
     } else {
         let bytes = http.fetch(service.name(), url, None).await?;
-        let bytes = crate::armor::decode("X509 CRL", std::str::from_utf8(&bytes).unwrap_or_default())
-            .unwrap_or(bytes);
+        let bytes =
+            fairpost_proto::armor::decode("X509 CRL", std::str::from_utf8(&bytes).unwrap_or_default())
+                .unwrap_or(bytes);
         (revocation::read_crl(&bytes, certificate, issuer), bytes)
     };
     let unexpired = status.and_then(|status| match status.next_update {

@@ -1,7 +1,7 @@
 //! The ASN.1 values and object identifiers of CMS, RFC 3161 and OCSP.
 //!
 //! The crates `cms` and `x509-tsp` refuse what real time-stamp services send: fractions of seconds, and a certificate
-//! that is listed twice. So these few structures are read with [`crate::certificates::asn1`].
+//! that is listed twice. So these few structures are read with [`crate::pki::certificates::asn1`].
 
 use asn1_rs::Tag;
 use fairpost_proto::ids::Timestamp;

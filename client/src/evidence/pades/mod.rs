@@ -31,6 +31,7 @@ mod pdf;
 mod revocation;
 mod signer;
 mod signing_key;
+#[doc(hidden)]
 pub mod testing;
 mod timestamp;
 mod verify;
@@ -38,12 +39,14 @@ mod x509;
 
 pub use additions::Addition;
 pub(crate) use field::earlier_sealed_revision;
+#[doc(hidden)]
 pub use generate::{TestCertificate, generate};
 pub use lifetime::{Lifetime, Renewal, RenewalStatus};
 pub use signer::{PdfSigner, SealedPdf};
 pub use signing_key::PdfSigningKey;
 pub use verify::{Report, Status, TrustedCas, verify, verify_sealed_revision};
 
+#[cfg(feature = "pkcs11")]
 use crate::pki::pkcs11;
 
 /// Why a document was not sealed.
@@ -76,6 +79,7 @@ impl Error {
     }
 }
 
+#[cfg(feature = "pkcs11")]
 impl From<pkcs11::Error> for Error {
     fn from(error: pkcs11::Error) -> Self {
         match error {

@@ -9,7 +9,7 @@ use ring::digest::Digest;
 
 use super::revocation::ValidationData;
 use super::{Error, der};
-use crate::pki::pkcs11::Hash;
+use crate::pki::signature_scheme::Hash;
 
 /// Stands in the ByteRange until the offsets are known, and is as wide as any of them.
 const OFFSET_PLACEHOLDER: i64 = 9_999_999_999;

@@ -204,6 +204,7 @@ impl PdfSigner {
 
     /// Fails instead of making a seal below this PAdES level.
     #[must_use]
+    #[doc(hidden)]
     pub fn requiring(self, level: Level) -> Self {
         Self { required_level: level, ..self }
     }
@@ -233,6 +234,7 @@ impl PdfSigner {
     /// # Errors
     ///
     /// Those of [`PdfSigner::seal`].
+    #[doc(hidden)]
     pub async fn trial(&self) -> Result<SealedPdf, Error> {
         let sealed = self.seal_with_report(pdf::blank_document()?).await?;
         let report = super::verify(&sealed.pdf, &TrustedCas(sealed.anchors.clone()));

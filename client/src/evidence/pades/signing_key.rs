@@ -1,21 +1,24 @@
 //! The seal's private key: in memory, or behind PKCS#11.
 
 use std::fmt;
+#[cfg(feature = "pkcs11")]
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use fairpost_proto::armor;
 use openssl::error::ErrorStack;
 use openssl::pkcs12::Pkcs12;
 use openssl::pkey::{PKey, Private};
 use openssl::provider::Provider;
-use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
+#[cfg(feature = "pkcs11")]
+use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::algorithm::{self, Algorithm, UNSUPPORTED_KEY};
+#[cfg(feature = "pkcs11")]
 use super::http::REQUEST_TIMEOUT;
 use super::{Error, x509};
-use crate::armor;
 use crate::files::pem;
+#[cfg(feature = "pkcs11")]
 use crate::pki::pkcs11::{HsmKey, MAX_SESSIONS};
 
 /// A private key for PAdES seals.
@@ -27,6 +30,7 @@ enum KeyStorage {
     /// With the certificates that were in its file.
     Memory(PKey<Private>, Arc<[Vec<u8>]>),
     /// With a permit for each of its sessions.
+    #[cfg(feature = "pkcs11")]
     Pkcs11(Arc<HsmKey>, Arc<Semaphore>),
 }
 
@@ -34,6 +38,7 @@ impl fmt::Debug for PdfSigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
             KeyStorage::Memory(..) => "Key(in memory)",
+            #[cfg(feature = "pkcs11")]
             KeyStorage::Pkcs11(..) => "Key(PKCS#11)",
         })
     }
@@ -88,27 +93,35 @@ impl PdfSigningKey {
     ///
     /// Connects on first use, and again after a failure. A PIN that the token rejects is not tried a second time,
     /// because that would lock the token.
+    #[cfg(feature = "pkcs11")]
     pub fn pkcs11(module: &Path, token_label: &str, key_label: &str, pin: &str) -> Self {
         let key = HsmKey::new(module, token_label, key_label, pin);
         Self(KeyStorage::Pkcs11(Arc::new(key), Arc::new(Semaphore::new(MAX_SESSIONS))))
     }
 
     /// The certificates that were in the key's file, in DER.
+    #[doc(hidden)]
     pub fn certificates(&self) -> &[Vec<u8>] {
         match &self.0 {
             KeyStorage::Memory(_, certificates) => certificates,
+            #[cfg(feature = "pkcs11")]
             KeyStorage::Pkcs11(..) => &[],
         }
     }
 
     /// Whether this key may match `certificate`. Always true for a key in an HSM, where only a signature can tell.
     pub(super) fn may_belong_to(&self, certificate: &[u8]) -> bool {
-        let KeyStorage::Memory(key, _) = &self.0 else { return true };
-        x509::public_key(certificate).is_some_and(|public| match (public.rsa(), key.rsa()) {
-            // A CA may certify a plain RSA key for RSA-PSS only.
-            (Ok(public), Ok(key)) => public.n() == key.n(),
-            _ => public.public_eq(key),
-        })
+        match &self.0 {
+            #[cfg(feature = "pkcs11")]
+            KeyStorage::Pkcs11(..) => true,
+            KeyStorage::Memory(key, _) => {
+                x509::public_key(certificate).is_some_and(|public| match (public.rsa(), key.rsa()) {
+                    // A CA may certify a plain RSA key for RSA-PSS only.
+                    (Ok(public), Ok(key)) => public.n() == key.n(),
+                    _ => public.public_eq(key),
+                })
+            }
+        }
     }
 
     /// Returns a signature of `message` that verifies under `certificate`.
@@ -122,30 +135,34 @@ impl PdfSigningKey {
         let verifies = move |signature: &[u8]| {
             algorithm::verify(&certificate, &algorithm.identifier(), None, &message_copy, signature).is_ok()
         };
-        let (hsm_key, permits) = match &self.0 {
-            KeyStorage::Pkcs11(hsm_key, permits) => (Arc::clone(hsm_key), Arc::clone(permits)),
+        match &self.0 {
             KeyStorage::Memory(key, _) => {
                 let signature = algorithm.sign(key, &message).ok().filter(|signature| verifies(signature));
-                return signature
-                    .ok_or_else(|| key_error("can't make the signatures that its certificate requires"));
+                signature.ok_or_else(|| key_error("can't make the signatures that its certificate requires"))
             }
-        };
-        // The permit is taken first, so that an HSM that hangs blocks only a few threads.
-        let signing = async {
-            let permit = permits.acquire_owned().await;
-            spawn_blocking(move || {
-                let _permit = permit;
-                hsm_key.sign(algorithm.scheme, algorithm.hash, &message, Some(&verifies))
-            })
-            .await
-        };
-        match tokio::time::timeout(REQUEST_TIMEOUT, signing).await {
-            Ok(Ok(result)) => Ok(result?),
-            Ok(Err(error)) => Err(Error::Unavailable(format!("signing with the HSM failed: {error}"))),
-            Err(_) => Err(Error::Unavailable(format!(
-                "the HSM did not answer within {} s",
-                REQUEST_TIMEOUT.as_secs()
-            ))),
+            #[cfg(feature = "pkcs11")]
+            KeyStorage::Pkcs11(hsm_key, permits) => {
+                let (hsm_key, permits) = (Arc::clone(hsm_key), Arc::clone(permits));
+                // The permit is taken first, so that an HSM that hangs blocks only a few threads.
+                let signing = async {
+                    let permit = permits.acquire_owned().await;
+                    spawn_blocking(move || {
+                        let _permit = permit;
+                        hsm_key.sign(algorithm.scheme, algorithm.hash, &message, Some(&verifies))
+                    })
+                    .await
+                };
+                match tokio::time::timeout(REQUEST_TIMEOUT, signing).await {
+                    Ok(Ok(result)) => Ok(result?),
+                    Ok(Err(error)) => {
+                        Err(Error::Unavailable(format!("signing with the HSM failed: {error}")))
+                    }
+                    Err(_) => Err(Error::Unavailable(format!(
+                        "the HSM did not answer within {} s",
+                        REQUEST_TIMEOUT.as_secs()
+                    ))),
+                }
+            }
         }
     }
 }

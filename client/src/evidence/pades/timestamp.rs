@@ -10,7 +10,7 @@ use super::cms::{self, VerifiedSignature, VerifyError};
 use super::der::{self, Element, NULL, elements, sequence};
 use super::http::{self, HttpClient};
 use super::{Error, algorithm, x509};
-use crate::pki::pkcs11::Hash;
+use crate::pki::signature_scheme::Hash;
 
 const SERVICE_NAME: &str = "the time-stamp service";
 /// How far the service's clock may be from this machine's, in seconds.

@@ -2,7 +2,7 @@
 //!
 //! These may be in a mail's text or in an attachment, in any encoding, only in HTML, forwarded or quoted, and Windows
 //! may have converted the file to UTF-16. [`pieces`] returns all parts, decoded; [`text`] returns the PEM blocks. For
-//! the sealed part, which may be long, see [`crate::mail::find`], which uses the same traversal.
+//! the sealed part, which may be long, see [`crate::messages::mail::find`], which uses the same traversal.
 //!
 //! # Guarantees
 //!
@@ -41,7 +41,7 @@ pub enum Error {
     /// Reading failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The mail exceeds a limit of [`crate::mail`].
+    /// The mail exceeds a limit of the MIME reader.
     #[error(transparent)]
     Mail(mail::Error),
     /// The input exceeds the size limit.

@@ -21,7 +21,7 @@
 //! - Neither the sealed mail's subject nor anything else of its content gets into the cover: [`CoverMail`] has no place
 //!   for it. No value can add a header of its own ([`pack()`]; `a_message_id_cannot_add_a_header`).
 //! - Memory does not grow with the mail: both functions stream. [`find`] buffers candidate parts in a
-//!   [`Spool`](crate::spool::Spool) (`a_long_mail_is_never_held_in_memory`).
+//!   [`Spool`](crate::Spool) (`a_long_mail_is_never_held_in_memory`).
 //! - No input makes [`find`] panic or exceed its limits: [`MAX_FORWARDED`], [`MAX_NESTED`], [`MAX_HEADER`],
 //!   [`MAX_FIELD`] (`any_bytes_are_survived`, and a test for each limit).
 
@@ -92,19 +92,19 @@ pub enum Error {
         "the mail is forwarded more than {limit} levels deep: save the innermost attachment and open that"
     )]
     ForwardedTooDeep {
-        /// [`MAX_FORWARDED`].
+        /// The limit.
         limit: usize,
     },
     /// Multiparts are nested too deeply.
     #[error("the mail has more than {limit} nested multiparts")]
     NestedTooDeep {
-        /// [`MAX_NESTED`].
+        /// The limit.
         limit: usize,
     },
     /// The header of the mail, or of one of its parts, is too long.
     #[error("a header of the mail is longer than {limit} bytes: is this a mail?")]
     HeaderTooLong {
-        /// [`MAX_HEADER`].
+        /// The limit.
         limit: usize,
     },
     /// One header field that describes a part is too long.
@@ -112,7 +112,7 @@ pub enum Error {
     FieldTooLong {
         /// Its name.
         field: &'static str,
-        /// [`MAX_FIELD`].
+        /// The limit.
         limit: usize,
     },
     /// Nothing in the mail looks like a sealed part.

@@ -6,9 +6,13 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use rcgen::{PublicKeyData, SignatureAlgorithm};
+use fairpost_proto::cert_chain::Anchor;
+use rcgen::{Certificate, CertificateParams, PublicKeyData, SignatureAlgorithm};
 
-use crate::pki::pkcs11::{Hash, HsmKey, Scheme};
+use crate::pki::certificates::fields;
+use crate::pki::pkcs11::HsmKey;
+use crate::pki::signature_scheme::{Hash, Scheme};
+use crate::pki::x509;
 
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
 /// A call into a PKCS #11 module can't be cancelled, so an HSM that hangs keeps up to this many threads.
@@ -25,13 +29,30 @@ impl Pkcs11Key {
         Self(Arc::new(HsmKey::new(module, token_label, key_label, pin)))
     }
 
-    /// Has the HSM generate this key, and returns its subjectPublicKey.
-    pub(super) fn generate(&self) -> io::Result<Vec<u8>> {
-        self.0.generate_p256().map_err(io::Error::other)
+    /// Has the HSM generate this key, and sign its own certificate.
+    pub(super) fn generate_and_self_sign(&self, parameters: &CertificateParams) -> io::Result<Certificate> {
+        let public_key = self.0.generate_p256().map_err(io::Error::other)?;
+        self.sign_with(&public_key, |key| parameters.self_signed(key))
+    }
+
+    /// Signs a certificate for `key`, as the CA `anchor`.
+    pub(super) fn issue(
+        &self,
+        parameters: &CertificateParams,
+        key: &x509::PublicKey,
+        anchor: &Anchor,
+    ) -> io::Result<Certificate> {
+        let public_key = fields::public_key(anchor.der()).unwrap_or_default();
+        let certificate =
+            self.sign_with(public_key, |signer| super::sign(parameters, key, anchor, signer))?;
+        if !anchor.has_issued(certificate.der()) {
+            return Err(io::Error::other("the key in the HSM does not match ca.crt"));
+        }
+        Ok(certificate)
     }
 
     /// Runs `build` with a signer for this key. `public_key` is its subjectPublicKey.
-    pub(super) fn sign_with<T>(
+    fn sign_with<T>(
         &self,
         public_key: &[u8],
         build: impl FnOnce(&Signer<'_>) -> Result<T, rcgen::Error>,
@@ -64,7 +85,7 @@ impl Pkcs11Key {
     }
 }
 
-pub(super) struct Signer<'k> {
+struct Signer<'k> {
     key: &'k Pkcs11Key,
     public_key: &'k [u8],
     key_type: (Scheme, Hash),

@@ -118,6 +118,7 @@ impl Identity {
     /// # Errors
     ///
     /// [`CertifyError`]: the identity stays as it was.
+    #[doc(hidden)]
     pub fn certify(
         &mut self,
         certificates: &CertificateBundle,

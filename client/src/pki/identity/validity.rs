@@ -43,6 +43,7 @@ pub struct ValidityProblem {
 
 impl Identity {
     /// Checks whether this identity is valid at `now`, and whether `cluster` trusts it, if one is given.
+    #[doc(hidden)]
     pub fn standing(&self, cluster: Option<&Trust>, now: Timestamp) -> Validity {
         let Some(chain) = &self.chain else {
             let problem = ValidityProblem {

@@ -11,8 +11,8 @@ mod waiting;
 
 use std::process::Output;
 
+use fairpost::SealedMail;
 use fairpost::identity::Identity;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::{Behaviour, with_certificate};
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::proof::Claim;

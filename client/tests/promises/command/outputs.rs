@@ -5,11 +5,12 @@ use std::io::{self, Cursor, Write as _};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Stdio;
 
+use fairpost::internal::secret_file::OutputPath;
 use fairpost::seal::{Addressee, email};
-use fairpost::secret_file::OutputPath;
-use fairpost::{armor, content_proof, output_guard, trust};
+use fairpost::{content_proof, output_guard, trust};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::MAIL;
+use fairpost_proto::armor;
 
 use super::{RECIPIENT, SENDER, Workdir, fairpost_command, start_cluster, watchdog};
 

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::MAIL;
 use serde_json::Value;

@@ -2,10 +2,10 @@
 
 use std::io::Cursor;
 
-use fairpost::authentication::{Authentication, Method};
 use fairpost::ca::{Ca, Role};
 use fairpost::delivery_certificate::{self, Brand, Certificate, Event, EventKind, Language, Logo, TimeZone};
-use fairpost::file_import::FileType;
+use fairpost::internal::authentication::{Authentication, Method};
+use fairpost::internal::file_import::FileType;
 use fairpost::{Identity, Proof, SealedMail, Span, Verdict};
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::evidence_log_leaf::Leaf;

@@ -1,6 +1,6 @@
 //! `fairpost verify` on edited pages, and on several files at once.
 
-use fairpost::evidence_bundle::EvidenceBundle;
+use fairpost::internal::evidence_bundle::EvidenceBundle;
 use serde_json::Value;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Which confirmations count.
 
-use fairpost::confirmation::{self, Confirmation, Error};
-use fairpost::evidence_bundle::EvidenceBundle;
+use fairpost::internal::confirmation::{self, Confirmation, Error};
+use fairpost::internal::evidence_bundle::EvidenceBundle;
 use fairpost_hostile::{Target, run};
 use fairpost_proto::ids::{ClusterId, ExchangeId};
 
@@ -178,7 +178,7 @@ fn a_replaced_ca_confirms_nothing_for_its_successor() {
         let domains: Vec<String> = domains.iter().map(ToString::to_string).collect();
         Ca::new(folder.path()).init("Post", &domains, fairpost::now()).unwrap();
         let anchors = [Ca::new(folder.path()).anchor().unwrap()];
-        fairpost::identification::TrustedCa::new(&anchors[0], &anchors)
+        fairpost::internal::identification::TrustedCa::new(&anchors[0], &anchors)
     };
     let [sender, recipient] =
         ["anna@example.com", "ben@example.net"].map(|text| Address::parse(text).unwrap());

@@ -1,6 +1,6 @@
 //! The trust anchor of each party, and the addresses that it may certify.
 
-use fairpost::identification::TrustedCa;
+use fairpost::internal::identification::TrustedCa;
 use fairpost_proto::cert_chain::Anchor;
 use rcgen::GeneralSubtree::{self, DnsName, Rfc822Name};
 use serde_json::{Value, json};

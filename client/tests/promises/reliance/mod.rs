@@ -14,9 +14,9 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use fairpost::authentication::{Authentication, Method};
 use fairpost::ca::{self, Ca, Role};
-use fairpost::identification::Parties;
+use fairpost::internal::authentication::{Authentication, Method};
+use fairpost::internal::identification::Parties;
 use fairpost::seal::{self, Addressee};
 use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Verdict, verify};
 use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fairpost::identification::OperatorId;
+use fairpost::internal::identification::OperatorId;
 use rcgen::{CustomExtension, GeneralSubtree, NameConstraints};
 
 use super::confirmation::confirmed_proof;

@@ -5,7 +5,7 @@ use std::io::BufWriter;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use fairpost::interrupt;
+use fairpost::internal::interrupt;
 use fairpost_api::v1::ListVerdictRecordsRequest;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::evidence_log::VerdictRecord;

@@ -1,6 +1,6 @@
 //! The CAs of a proposed view, and what operators must check about the operator ID of a new one.
 
-use fairpost::identification::TrustedCa;
+use fairpost::internal::identification::TrustedCa;
 use fairpost_proto::cert_chain::Anchor;
 use serde::Serialize;
 
@@ -76,7 +76,7 @@ impl Authority {
 #[cfg(test)]
 mod tests {
     use fairpost::ca::Ca;
-    use fairpost::identification::OperatorId;
+    use fairpost::internal::identification::OperatorId;
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, Error, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::evidence_log::{Reader, Record, Writer};
 use fairpost_proto::ids::Protocol;
 use fairpost_tests::{Cluster, Parties, Settings, eventually, prove, wait_for_epoch_start, wait_for_proofs};

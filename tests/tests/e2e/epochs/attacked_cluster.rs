@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_proto::evidence::{MailReference, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
-use fairpost::seal;
-use fairpost::sealed_mail::SealedMail;
+use fairpost::{SealedMail, seal};
 use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::exchange_client::ExchangeClient;

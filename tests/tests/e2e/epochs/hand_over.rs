@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, Event, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{ForwardRequest, ListExchangeIdsRequest};

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::ForgoOldShareRequest;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_proto::ids::{Protocol, Verdict};

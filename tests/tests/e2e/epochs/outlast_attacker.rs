@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};

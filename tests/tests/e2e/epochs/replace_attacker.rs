@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_tests::rogue::LogAttack;
 use fairpost_tests::{Cluster, CommandOutput, eventually, open, prove, test_mail, wait_for_epoch_start};

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use fairpost::SealedMail;
 use fairpost::client::{Error, Reason};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::tls::ChannelOptions;
 use fairpost_api::v1::EndEpochRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;

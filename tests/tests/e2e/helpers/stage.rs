@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::Client;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::Command;
 use fairpost_tests::Settings;

@@ -263,6 +263,6 @@ fn forge_binding(honest: &Credentials, own: &str, claimed: &str) -> Credentials 
     der[at..at + own.len()].copy_from_slice(&claimed);
     let pem = honest.to_pem().unwrap();
     let (_, key) = pem.split_once("-----END CERTIFICATE-----\n").unwrap();
-    let certificate = fairpost::armor::encode("CERTIFICATE", &der);
+    let certificate = fairpost_proto::armor::encode("CERTIFICATE", &der);
     Credentials::from_pem(&[certificate.as_str(), key].concat()).unwrap()
 }

@@ -1,8 +1,8 @@
 //! Tests that no invalid request for an exchange can decide it.
 
+use fairpost::SealedMail;
 use fairpost::ca::Ca;
 use fairpost::identity::Identity;
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{PartyRequest, State};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{Settings, eventually, prove, run};

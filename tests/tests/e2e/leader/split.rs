@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{Command, NewRoundJustification};

@@ -1,7 +1,7 @@
 //! Tests that the parties' signed messages are deleted after the retention period, while the verdict is kept.
 
+use fairpost::SealedMail;
 use fairpost::client::{Error, Reason};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use fairpost::SealedMail;
 use fairpost::client::{Client, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{ExchangeId, Span};
 use fairpost_tests::fault_injection::failure_log_directory;
 use fairpost_tests::history::Answer;

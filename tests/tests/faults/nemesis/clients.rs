@@ -7,9 +7,7 @@ use std::time::{Duration, Instant};
 
 use fairpost::client::{Client, ContentDisclosure, Error, Options, Outcome};
 use fairpost::identity::Identity;
-use fairpost::public_key_file::Card;
-use fairpost::seal;
-use fairpost::sealed_mail::SealedMail;
+use fairpost::{Card, SealedMail, seal};
 use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;

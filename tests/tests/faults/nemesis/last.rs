@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::anyhow;
+use fairpost::SealedMail;
 use fairpost::client::{Client, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{Outcome, ProofParts, State};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;

@@ -2,11 +2,11 @@
 
 use std::io::Cursor;
 
-use fairpost::authentication::{Authentication, Method};
 use fairpost::ca::{Ca, Role};
 use fairpost::client::ContentDisclosure;
-use fairpost::confirmation::Confirmation;
-use fairpost::identification::Parties;
+use fairpost::internal::authentication::{Authentication, Method};
+use fairpost::internal::confirmation::Confirmation;
+use fairpost::internal::identification::Parties;
 use fairpost::seal::{self, Addressee};
 use fairpost::{Address, Identity, Protocol, SealedMail, Verdict};
 

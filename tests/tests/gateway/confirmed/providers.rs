@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use fairpost::ca::Ca;
-use fairpost::identification::TrustedCa;
-use fairpost::{delivery_certificate, file_import};
+use fairpost::delivery_certificate;
+use fairpost::internal::file_import;
+use fairpost::internal::identification::TrustedCa;
 use fairpost_proto::ids::Digest;
 use fairpost_tests::postfix::MailServer;
 use fairpost_tests::{Cluster, Settings, binary, ctl, eventually, run};

@@ -42,7 +42,7 @@ mod start;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use fairpost::diagnostic_report::{Finding, Report, Severity};
+pub use fairpost::internal::diagnostic_report::{Finding, Report, Severity};
 
 use crate::config::Config;
 

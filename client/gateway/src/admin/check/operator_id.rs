@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairpost::address;
+use fairpost::internal::address;
 use reqwest::Url;
 
 use super::{Check, Finding, Severity};

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use fairpost::sandbox::{Sandbox, Settings};
-use fairpost::secret_file::{self, OutputPath};
+use fairpost::internal::sandbox::{Sandbox, Settings};
+use fairpost::internal::secret_file::{self, OutputPath};
 use url::{Host, Url};
 
 use super::recipient::http_client;

@@ -34,9 +34,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context as _;
+use fairpost::internal::sandbox::{self, Sandbox, Settings};
+use fairpost::internal::wrapped_command;
+use fairpost::pades;
 use fairpost::pades::testing::TimestampServer;
-use fairpost::sandbox::{self, Sandbox, Settings};
-use fairpost::{pades, wrapped_command};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::Context as _;
-use fairpost::local_cluster::Reaper;
-use fairpost::sandbox::output;
+use fairpost::internal::local_cluster::Reaper;
+use fairpost::internal::sandbox::output;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 

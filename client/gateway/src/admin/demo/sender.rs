@@ -9,8 +9,9 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use fairpost::seal::{Options, seal_to_address};
-use fairpost::{Address, Protocol, address};
+use fairpost::internal::address;
+use fairpost::seal::{Addressee, Options, seal_with_opening};
+use fairpost::{Address, Protocol};
 use mail_builder::MessageBuilder;
 use serde::Deserialize;
 
@@ -50,10 +51,19 @@ async fn send(state: &PageState, to: &str, mut letter: Vec<u8>) -> anyhow::Resul
     let mut options = Options { protocol: Protocol::Cmp1, ..Options::default() };
     options.lifetime = gateway.config.demo_lifetime(&to).unwrap_or(options.lifetime);
     let (trust, mut part) = (gateway.clusters.choose()?.trust(), Vec::new());
-    let sealed = seal_to_address(&sender, &to, &trust, options, Cursor::new(letter), &mut part)?;
+    let sealed = seal_with_opening(
+        &sender,
+        Addressee::Address(&to),
+        &trust,
+        options,
+        Cursor::new(letter),
+        &mut part,
+        std::io::sink(),
+    )?;
     let invitation = MessageBuilder::new().from(BEN).to(to.as_str()).subject("Certified mail");
-    let invitation =
-        invitation.attachment(fairpost::mail::MEDIA_TYPE, "message.fairpost", part).write_to_string()?;
+    let invitation = invitation
+        .attachment(fairpost::internal::mail::MEDIA_TYPE, "message.fairpost", part)
+        .write_to_string()?;
     let port = gateway.config.submission.as_ref().and_then(|settings| settings.inbound_listen);
     let submitter = DemoMailSubmitter::Inbound(port.context("the demo has no inbound port")?);
     submitter.submit(&gateway.config, BEN, to.as_str(), &invitation).await?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use fairpost::sandbox;
+use fairpost::internal::sandbox;
 use mail_builder::MessageBuilder;
 use mail_builder::headers::text::Text;
 use mail_parser::{MessageParser, MimeHeaders as _};

@@ -1,7 +1,7 @@
 //! The instructions for a customer domain: its DNS record, and the rule in its hosted mail service.
 
 use anyhow::{Context as _, ensure};
-use fairpost::address;
+use fairpost::internal::address;
 use sha2::{Digest as _, Sha256};
 
 use crate::config::Config;

@@ -14,8 +14,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, bail, ensure};
-use fairpost::identification::{OperatorId, TrustedCa};
-use fairpost::{address, trust};
+use fairpost::internal::address;
+use fairpost::internal::identification::{OperatorId, TrustedCa};
+use fairpost::trust;
 
 use crate::delivery::brand;
 use crate::frontends::lmtp::login::SECRET_FILE_NAME;

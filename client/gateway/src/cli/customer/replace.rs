@@ -4,7 +4,8 @@ use std::io::Write as _;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
 use fairpost_gateway::delivery::gateway::Gateway;
 use fairpost_gateway::services::journal::Action;
 

@@ -14,7 +14,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use fairpost::{armor, delivery_certificate};
+use fairpost::delivery_certificate;
+use fairpost_proto::armor;
 use fluent_bundle::concurrent::FluentBundle;
 use fluent_bundle::resolver::ResolverError;
 use fluent_bundle::resolver::errors::ReferenceKind;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use fairpost::client::{self, Outcome};
-use fairpost::spool::Spool;
-use fairpost::{Address, Identity, Proof, SealedMail};
+use fairpost::{Address, Identity, Proof, SealedMail, Spool};
 use futures::future::BoxFuture;
 
 use crate::common::metrics;

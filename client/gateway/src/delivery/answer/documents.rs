@@ -5,8 +5,7 @@
 //! A key or an export gets nothing of a letter that was not accepted, or that needs a second factor or a confirmation
 //! (`api::tests::receiving`).
 
-use fairpost::Verdict;
-use fairpost::spool::Spool;
+use fairpost::{Spool, Verdict};
 
 use super::RecipientAgent;
 use super::sign_receipt_or_refusal::{self, DecryptMailError};

@@ -19,10 +19,10 @@ use std::io::{BufWriter, Seek as _};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use fairpost::authentication::Authentication;
 use fairpost::client::{self, Reason};
-use fairpost::spool::Spool;
-use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Verdict, ca, confirmation};
+use fairpost::internal::authentication::Authentication;
+use fairpost::internal::confirmation;
+use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Spool, Verdict, ca};
 use fairpost_proto::mail_sealing;
 use fairpost_proto::threshold_signing::Token;
 use tokio::task::spawn_blocking;

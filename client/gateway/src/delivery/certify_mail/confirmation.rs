@@ -1,7 +1,7 @@
 //! Rejects a mail whose confirmation would be invalid, so that its recipient is not blocked later.
 
 use anyhow::{Context as _, ensure};
-use fairpost::identification::TrustedCa;
+use fairpost::internal::identification::TrustedCa;
 use fairpost::{Address, Identity};
 
 use super::SubmissionRejection;

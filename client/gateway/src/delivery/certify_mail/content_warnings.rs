@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
-use fairpost::draft::FileKind;
+use fairpost::seal::email::FileKind;
 use fairpost_common::text::sanitized_line;
 use fairpost_mime::mime::{Encoding, Entity, TransferDecoder};
 

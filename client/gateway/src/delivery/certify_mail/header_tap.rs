@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use fairpost::SealedMail;
 use fairpost_proto::mail_sealing::{MAX_AGE_HEADER, MAX_HEADER};
 
-const MAX_BYTES: usize = fairpost::mail::MAGIC.len() + 4 + MAX_HEADER as usize + MAX_AGE_HEADER as usize;
+const MAX_BYTES: usize =
+    fairpost::internal::mail::MAGIC.len() + 4 + MAX_HEADER as usize + MAX_AGE_HEADER as usize;
 
 pub(super) struct HeaderTap<W> {
     out: W,

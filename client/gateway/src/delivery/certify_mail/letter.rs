@@ -4,8 +4,7 @@ use std::io::{self, BufWriter, Read as _, Seek as _, Write};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use fairpost::spool::Spool;
-use fairpost::{Address, Timestamp};
+use fairpost::{Address, Spool, Timestamp};
 use mail_builder::MessageBuilder;
 use mail_builder::headers::HeaderType;
 use mail_builder::headers::content_type::ContentType;

@@ -38,8 +38,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use fairpost::seal::{self, Addressee, Options, Sealed};
-use fairpost::spool::Spool;
-use fairpost::{Address, Card, Identity, Protocol, Trust};
+use fairpost::{Address, Card, Identity, Protocol, Spool, Trust};
 use fairpost_mime::mime::FileList;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
 
 use super::MailOptionName;
 use crate::services::customers::CaRevokedError;

@@ -2,8 +2,9 @@
 
 use std::io::{self, Read as _, Seek as _};
 
-use fairpost::draft::{self, Draft as AnyDraft};
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
+use fairpost::internal::draft::Draft as AnyDraft;
 use mail_parser::Message;
 use sha2::{Digest as _, Sha256};
 
@@ -97,7 +98,7 @@ pub(super) fn validate(
         return Err(SubmissionRejection::TooLarge { size, limit });
     }
     let mut draft = Draft::read(mail).map_err(|error| match error {
-        draft::Error::Empty => SubmissionRejection::Empty,
+        fairpost::seal::email::DraftError::Empty => SubmissionRejection::Empty,
         other => SubmissionRejection::Later(other.into()),
     })?;
 

@@ -1,8 +1,8 @@
 //! What the provider's own records say about the answer in a proof. The proof is not such a record: a thief of the CA's
 //! key can write any login into it (`queue::tests::unrecorded`).
 
-use fairpost::authentication::{Authentication, Method};
-use fairpost::identification::{Parties, TrustedCa};
+use fairpost::internal::authentication::{Authentication, Method};
+use fairpost::internal::identification::{Parties, TrustedCa};
 use fairpost::{Proof, Protocol};
 use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::cluster_config::View;

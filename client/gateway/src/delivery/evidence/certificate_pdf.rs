@@ -7,8 +7,8 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairpost::authentication::Method;
 use fairpost::delivery_certificate::{self, Certificate, Event, EventKind, Statement};
+use fairpost::internal::authentication::Method;
 use fairpost::{Address, PostingProof, Proof, Timestamp};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;

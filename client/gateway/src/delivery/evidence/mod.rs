@@ -26,10 +26,8 @@ mod timeline;
 use std::io::Read as _;
 
 use anyhow::Context as _;
-use fairpost::client;
 use fairpost::delivery_certificate::Statement;
-use fairpost::spool::Spool;
-use fairpost::{Identity, PostingProof, Proof, SealedMail};
+use fairpost::{Identity, PostingProof, Proof, SealedMail, Spool, client};
 use fairpost_mime::mime::FileList;
 
 use crate::delivery::gateway::Gateway;

@@ -24,8 +24,7 @@ use std::time::{Duration, Instant};
 
 use ::metrics::gauge;
 use anyhow::{Context as _, ensure};
-use fairpost::Span;
-use fairpost::spool::Spool;
+use fairpost::{Span, Spool};
 use futures::future::join_all;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};

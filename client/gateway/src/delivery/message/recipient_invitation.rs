@@ -45,7 +45,7 @@ impl RecipientInvitationMail<'_> {
         }
         let sealed = Attachment::File {
             name: "message.fairpost".to_owned(),
-            media_type: fairpost::mail::MEDIA_TYPE,
+            media_type: fairpost::internal::mail::MEDIA_TYPE,
             content: sealed,
         };
         Message {

@@ -28,7 +28,7 @@ fn invitation(gateway: &Gateway, sender: &str, options: &MailOptions) -> Message
         pickup_url: Some("https://pickup.example.org/m/1".to_owned()),
         id: "one@example.org".to_owned(),
     };
-    invitation.message([fairpost::mail::MAGIC, &[7; 100_000]].concat().into())
+    invitation.message([fairpost::internal::mail::MAGIC, &[7; 100_000]].concat().into())
 }
 
 #[tokio::test]
@@ -70,8 +70,8 @@ async fn invitations_show_customer_provider_and_address() {
         mail.parts.iter().any(|part| part.content_id() == Some(layout::LOGO_ID) && part.contents() == PNG)
     );
     let mut sealed = Vec::new();
-    fairpost::mail::find(bytes.as_slice(), &mut sealed).unwrap();
-    assert!(sealed == [fairpost::mail::MAGIC, &[7; 100_000]].concat());
+    fairpost::internal::mail::find(bytes.as_slice(), &mut sealed).unwrap();
+    assert!(sealed == [fairpost::internal::mail::MAGIC, &[7; 100_000]].concat());
 
     let other = render(invitation(&gateway, "anna@example.org", &options), &gateway, "anna@example.org");
     let html = MessageParser::new().parse(&other).unwrap().body_html(0).unwrap().into_owned();

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
-use fairpost::address;
+use fairpost::internal::address;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;

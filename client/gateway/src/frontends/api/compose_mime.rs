@@ -9,8 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use fairpost::Address;
-use fairpost::spool::Spool;
+use fairpost::{Address, Spool};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -190,8 +189,8 @@ impl NewMail {
 /// Reads a mailbox as people write it: `Anna Muster <anna@example.org>`.
 fn parse_mailbox(field: &str, input: &str) -> Result<Mailbox, Problem> {
     check_single_line(field, input)?;
-    let address =
-        fairpost::address::read(input).map_err(|error| Problem::invalid_field(field, format!("{error}.")))?;
+    let address = fairpost::internal::address::read(input)
+        .map_err(|error| Problem::invalid_field(field, format!("{error}.")))?;
     let name = input.rsplit_once('<').map_or("", |(name, _)| name).trim();
     let name = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).unwrap_or(name);
     let name = name.replace("\\\"", "\"");

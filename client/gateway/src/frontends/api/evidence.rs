@@ -104,7 +104,7 @@ pub(super) async fn sealed(
         ));
     }
     let sealed = read_stored_file(&api, &mail.sealed_file()).await?.ok_or_else(|| not_ready(&mail))?;
-    download(&headers, &mail, sealed, fairpost::mail::MEDIA_TYPE, "fairpost").await
+    download(&headers, &mail, sealed, fairpost::internal::mail::MEDIA_TYPE, "fairpost").await
 }
 
 /// Fetch the proof of posting

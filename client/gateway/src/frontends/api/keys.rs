@@ -129,7 +129,7 @@ pub(super) async fn find(database: &Database, secret: &str) -> store::Result<Opt
 pub fn read_owner(input: &str) -> anyhow::Result<AddressOrDomain> {
     let input = input.trim();
     let as_address = if input.contains('@') { input.to_owned() } else { format!("somebody@{input}") };
-    let address = fairpost::address::read(&as_address)?;
+    let address = fairpost::internal::address::read(&as_address)?;
     Ok(if input.contains('@') {
         AddressOrDomain::Address(address)
     } else {

@@ -82,7 +82,8 @@ pub(super) async fn list(
         text.map(|text| parse_time(&text).map_err(|problem| Problem::invalid_field(field, problem + ".")))
     };
     let recipient = query.to.map(|to| {
-        fairpost::address::read(&to).map_err(|error| Problem::invalid_field("to", format!("{error}.")))
+        fairpost::internal::address::read(&to)
+            .map_err(|error| Problem::invalid_field("to", format!("{error}.")))
     });
     let filter = MailFilter {
         stage: stage.transpose()?,

@@ -39,7 +39,7 @@ pub(super) fn read(
         );
         return Err(Problem::invalid_field("From", detail));
     };
-    let sender = fairpost::address::read(sender)
+    let sender = fairpost::internal::address::read(sender)
         .map_err(|error| Problem::invalid_field("From", format!("{error}.")))?;
     let mut added_fields = Vec::new();
     if message.date().is_none() {

@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use axum::{Extension, Json};
 use fairpost::Verdict;
-use fairpost::authentication::{Authentication, Method};
+use fairpost::internal::authentication::{Authentication, Method};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

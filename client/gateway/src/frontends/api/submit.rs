@@ -205,7 +205,8 @@ fn parse_language(texts: &Catalog, code: Option<String>) -> Result<Option<String
 }
 
 fn parse_recipient(input: &str) -> Result<Address, Problem> {
-    fairpost::address::read(input).map_err(|error| Problem::invalid_field("to", format!("{error}.")))
+    fairpost::internal::address::read(input)
+        .map_err(|error| Problem::invalid_field("to", format!("{error}.")))
 }
 
 fn from_body_or_query<T: PartialEq>(

@@ -6,7 +6,7 @@ use std::time::Instant;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, Uri};
-use fairpost::secret_file;
+use fairpost::internal::secret_file;
 use fairpost_proto::ids::Digest;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -64,7 +64,8 @@ pub(super) async fn find(
 ) -> Result<Json<SupportMails>, Problem> {
     authenticate(&api, &headers)?;
     let recipient = parse_query(&uri).and_then(|Search { to }| {
-        fairpost::address::read(&to).map_err(|error| Problem::invalid_field("to", format!("{error}.")))
+        fairpost::internal::address::read(&to)
+            .map_err(|error| Problem::invalid_field("to", format!("{error}.")))
     });
     let store = &api.gateway.store;
     let action = Action::new("mail find", recipient.as_ref().map_or("", fairpost::Address::as_str));

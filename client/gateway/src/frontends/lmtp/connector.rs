@@ -11,7 +11,8 @@
 
 use std::collections::HashSet;
 
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
 use fairpost_common::text::sanitized_line;
 use sha2::{Digest as _, Sha256};
 

@@ -9,7 +9,8 @@
 
 use std::io::Seek as _;
 
-use fairpost::{Address, SealedMail, address};
+use fairpost::internal::address;
+use fairpost::{Address, SealedMail};
 use tokio::task::spawn_blocking;
 
 use super::reply::Reply;

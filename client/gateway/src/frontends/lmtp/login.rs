@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::ensure;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use fairpost::secret_file;
+use fairpost::internal::secret_file;
 use hmac::{Hmac, Mac as _};
 use md5::Md5;
 use subtle::ConstantTimeEq as _;

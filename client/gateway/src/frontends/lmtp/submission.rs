@@ -1,6 +1,7 @@
 //! Mails that customers submit to be certified.
 
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
 
 use super::bounce;
 use super::reply::Reply;

@@ -10,8 +10,7 @@ use axum::extract::State;
 use axum::extract::rejection::FormRejection;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
-use fairpost::spool::Spool;
-use fairpost::{Address, Timestamp};
+use fairpost::{Address, Spool, Timestamp};
 use maud::html;
 use serde::Deserialize;
 
@@ -48,7 +47,9 @@ pub(super) async fn request(
         LanguageAndBranding::of(&pickup, &uri, &headers, None, None),
         submitted_form.unwrap_or_default().0.address,
     );
-    let Ok(address) = fairpost::address::read(&input) else { return form(&presentation, Some(&input)) };
+    let Ok(address) = fairpost::internal::address::read(&input) else {
+        return form(&presentation, Some(&input));
+    };
     let response = layout::message_page(&presentation, StatusCode::OK, "lost-sent");
     let permit = Arc::clone(&pickup.lost_link_permits).acquire_owned().await;
     tokio::spawn(async move {

@@ -1,6 +1,6 @@
 //! The mail that carries a one-time code.
 
-use fairpost::spool::Spool;
+use fairpost::Spool;
 
 use super::request_context::MailPageContext;
 use crate::delivery::message::{Message, TextBlock};

@@ -7,8 +7,7 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, SET_COOKIE};
 use axum::response::Response;
-use fairpost::Timestamp;
-use fairpost::spool::Spool;
+use fairpost::{Spool, Timestamp};
 use fairpost_mime::mail_viewer::render::RenderedMail;
 use fairpost_mime::mail_viewer::{
     Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names,

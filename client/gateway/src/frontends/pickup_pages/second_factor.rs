@@ -8,7 +8,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use fairpost::authentication::Authentication;
+use fairpost::internal::authentication::Authentication;
 use maud::html;
 
 use super::forms::{self, DecisionForm, second_factor_page};

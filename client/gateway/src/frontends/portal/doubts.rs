@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Read as _;
 
-use fairpost::draft::FileKind;
+use fairpost::seal::email::FileKind;
 use fairpost::{Address, Timestamp};
 use fairpost_common::text::sanitized_line;
 use futures::future::try_join_all;

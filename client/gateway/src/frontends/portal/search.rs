@@ -5,7 +5,8 @@
 
 use std::cmp::Reverse;
 
-use fairpost::{Timestamp, address};
+use fairpost::Timestamp;
+use fairpost::internal::address;
 use jiff::civil::Date;
 
 use super::form::Problem;

@@ -2,7 +2,8 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use fairpost::{Address, address};
+use fairpost::Address;
+use fairpost::internal::address;
 use maud::html;
 
 use super::form::FormView;

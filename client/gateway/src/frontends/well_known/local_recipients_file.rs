@@ -7,7 +7,8 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use anyhow::Context as _;
-use fairpost::{Address, armor};
+use fairpost::Address;
+use fairpost_proto::armor;
 
 /// The addresses in a file. It is read again when it has changed.
 pub(super) struct LocalRecipients {

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use fairpost::ca::{Ca, Role};
-use fairpost::certificates::CertificateBundle;
-use fairpost::{Address, Identity, Span, Timestamp, address, ca};
+use fairpost::internal::address;
+use fairpost::internal::certificates::CertificateBundle;
+use fairpost::{Address, Identity, Span, Timestamp, ca};
 use fairpost_proto::cert_chain::{Anchor, Chain};
 
 use crate::config::{Config, CustomerDomains};

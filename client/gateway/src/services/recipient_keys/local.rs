@@ -73,5 +73,5 @@ fn read_all(directory: &Path) -> io::Result<HashMap<String, Card>> {
 fn read_card(path: &Path) -> anyhow::Result<Card> {
     let size = fs::metadata(path)?.len();
     anyhow::ensure!(size <= MAX_BYTES, "the file has {size} bytes, the limit is {MAX_BYTES}");
-    Ok(Card::parse(&fairpost::file_import::text(fs::File::open(path)?)?)?)
+    Ok(Card::parse(&fairpost::internal::file_import::text(fs::File::open(path)?)?)?)
 }

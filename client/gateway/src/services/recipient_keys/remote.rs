@@ -154,7 +154,7 @@ impl RemoteKeyDirectories {
             );
             text.extend_from_slice(&chunk);
         }
-        let card = Card::parse(&fairpost::armor::text(&text))?;
+        let card = Card::parse(&fairpost_proto::armor::text(&text))?;
         ensure!(
             is_same(card.address(), address),
             "the key directory returned the card (public key) of another address, {}",

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use fairpost::spool::Spool;
+use fairpost::Spool;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::*;

@@ -9,9 +9,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use fairpost::ca::{self, Ca, Pkcs11Key, Role};
-use fairpost::certificates::CertificateBundle;
-use fairpost::identification::{OperatorId, TrustedCa};
-use fairpost::{Address, Identity, Timestamp, address, armor, secret_file};
+use fairpost::internal::certificates::CertificateBundle;
+use fairpost::internal::identification::{OperatorId, TrustedCa};
+use fairpost::internal::{address, secret_file};
+use fairpost::{Address, Identity, Timestamp};
+use fairpost_proto::armor;
 
 use crate::config::Pkcs11;
 use crate::model::{domain, random_id};

@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fairpost::secret_file::OutputPath;
+use fairpost::internal::secret_file::OutputPath;
 use fairpost_common::directories::sync_directory;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open};
 

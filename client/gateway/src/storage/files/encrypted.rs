@@ -3,7 +3,7 @@
 use std::io::{self, BufReader, Read as _, Seek as _};
 
 use anyhow::Context as _;
-use fairpost::spool::Spool;
+use fairpost::Spool;
 use rustix::io::Errno;
 use tokio::task::spawn_blocking;
 
@@ -209,7 +209,7 @@ fn has_known_magic(stored_file: &mut SpooledBuffer) -> bool {
     let mut start = [0; encryption_at_rest::MAGIC.len()];
     stored_file.read_exact(&mut start).and_then(|()| stored_file.rewind()).is_ok()
         && (matches!(start, [0xa0..=0xb7, 0, ..])
-            || [encryption_at_rest::MAGIC, fairpost::mail::MAGIC, b"%PDF-"]
+            || [encryption_at_rest::MAGIC, fairpost::internal::mail::MAGIC, b"%PDF-"]
                 .iter()
                 .any(|magic| start.starts_with(magic)))
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use bytes::{Bytes, BytesMut};
-use fairpost::spool::Spool;
+use fairpost::Spool;
 use fairpost_common::text::excerpt;
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url, redirect};
 use rusty_s3::actions::{DeleteObject, GetObject, PutObject};

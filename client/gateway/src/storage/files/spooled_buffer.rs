@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Cursor, Read, Seek, SeekFrom, Write};
 
 use age::stream::StreamReader;
-use fairpost::spool::Spool;
+use fairpost::Spool;
 
 /// How many bytes are kept in memory. Most mails are smaller, and a file for each step would cost more than the step.
 pub(super) const MAX_IN_MEMORY_BYTES: usize = 256 << 10;

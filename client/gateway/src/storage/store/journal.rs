@@ -1,4 +1,5 @@
-//! The rows of the journal, which [`crate::services::journal`] writes. An erasure leaves them, since they are its record.
+//! The rows of the journal, which [`crate::services::journal`] writes. An erasure leaves them, since they are its
+//! record.
 
 use fairpost::Timestamp;
 use serde::{Serialize, Serializer};

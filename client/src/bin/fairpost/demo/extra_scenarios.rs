@@ -1,7 +1,7 @@
 //! The chapters that `--all` adds to the main story.
 
 use anyhow::ensure;
-use fairpost::local_cluster::{self, Servers};
+use fairpost::internal::local_cluster::{self, Servers};
 use serde_json::Value;
 
 use super::mail_steps::DemoMail;

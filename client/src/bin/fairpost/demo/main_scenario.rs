@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use fairpost::local_cluster::{self, Servers};
+use fairpost::internal::local_cluster::{self, Servers};
 use fairpost::trust;
 use mail_parser::MessageParser;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! `fairpost demo`: a guided tour on a temporary cluster.
 //!
 //! [`main_scenario`] is the main story and [`extra_scenarios`] what `--all` adds. [`mail_steps`] has the steps of one
-//! mail, [`narrated_commands`] runs and prints commands, [`fairpost::local_cluster`] owns the server processes,
+//! mail, [`narrated_commands`] runs and prints commands, `local_cluster` owns the server processes,
 //! [`thief`] signs with stolen keys, and [`mail`] is the sample mail.
 //!
 //! # Guarantees
@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use fairpost::interrupt;
-use fairpost::local_cluster::{Reaper, hide_from_git};
+use fairpost::internal::interrupt;
+use fairpost::internal::local_cluster::{Reaper, hide_from_git};
 
 use self::narrated_commands::DemoRun;
 use crate::exit::Exit;

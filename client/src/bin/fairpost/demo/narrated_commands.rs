@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use anyhow::{Context as _, ensure};
-use fairpost::local_cluster::{clear_settings, sibling_program};
+use fairpost::internal::local_cluster::{clear_settings, sibling_program};
 use serde_json::Value;
 use tokio::process::Command;
 

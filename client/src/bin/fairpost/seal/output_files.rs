@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use fairpost::Address;
-use fairpost::secret_file::OutputPath;
+use fairpost::internal::secret_file::OutputPath;
 
 use crate::exit::UsageError;
 use crate::files::{check_no_input_overwritten, resolve_evidence_output, write};

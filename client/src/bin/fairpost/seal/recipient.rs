@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use fairpost::internal::address;
 use fairpost::seal::Addressee;
-use fairpost::{Address, Card, Timestamp, Trust, address};
+use fairpost::{Address, Card, Timestamp, Trust};
 
 use crate::files::load_card;
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use fairpost::spool::Spool;
+use fairpost::Spool;
 use fairpost_mime::mime::Summary;
 use serde::Serialize;
 

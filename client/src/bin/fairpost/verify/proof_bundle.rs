@@ -5,10 +5,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 use fairpost::delivery_certificate::ReadError;
-use fairpost::evidence_bundle::EvidenceBundle;
-use fairpost::file_import::FileType;
-use fairpost::spool::Spool;
-use fairpost::{Proof, mail};
+use fairpost::internal::evidence_bundle::EvidenceBundle;
+use fairpost::internal::file_import::FileType;
+use fairpost::internal::mail;
+use fairpost::{Proof, Spool};
 use fairpost_proto::cbor::Reader;
 use fairpost_proto::proof;
 
@@ -67,7 +67,9 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
         bail!("this is the opening of a mail (its plaintext and salt), not a proof: give it with --opening");
     }
     match mail::find(head.as_slice().chain(input), &mut sealed_part) {
-        Err(mail::Error::NoSealedPart { .. }) if !head.is_empty() && FileType::of(&head).is_none() => {
+        Err(fairpost::MimeError::NoSealedPart { .. })
+            if !head.is_empty() && FileType::of(&head).is_none() =>
+        {
             bail!(
                 "this mail is not sealed (encrypted). --mail requires the sealed mail as it was received, not the \
                  decrypted one"

@@ -1,7 +1,7 @@
 //! What `fairpost verify` reports about the CAs that a proof relies on, and about a second provider's confirmation.
 
-use fairpost::certificates::CertificateSummary;
-use fairpost::identification::{Identification, Parties, TrustedCa};
+use fairpost::CertificateSummary;
+use fairpost::internal::identification::{Identification, Parties, TrustedCa};
 use serde_json::{Value, json};
 
 pub(super) type Rows = Vec<(&'static str, String)>;

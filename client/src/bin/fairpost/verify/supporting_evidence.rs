@@ -2,10 +2,9 @@
 
 use std::io::Seek as _;
 
-use fairpost::authentication::Authentication;
-use fairpost::identification::Parties;
-use fairpost::spool::Spool;
-use fairpost::{PostingProof, Trust, content_proof};
+use fairpost::internal::authentication::Authentication;
+use fairpost::internal::identification::Parties;
+use fairpost::{PostingProof, Spool, Trust, content_proof};
 use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::ids::{Digest, ExchangeId};
 use serde::Serialize;

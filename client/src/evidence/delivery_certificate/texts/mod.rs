@@ -49,11 +49,13 @@ impl Language {
     }
 
     /// Formats `time` for display, in UTC: "Thursday, 24 December 2026, 06:33:04 UTC".
+    #[doc(hidden)]
     pub fn moment(self, time: Timestamp) -> String {
         Texts::builtin(self).moment(time, &TimeZone::default())
     }
 
     /// Its built-in Fluent file, as a template for overrides.
+    #[doc(hidden)]
     pub const fn source(self) -> &'static str {
         match self {
             Self::English => include_str!("en.ftl"),

@@ -10,7 +10,7 @@ use crate::evidence::pades::testing::{TimestampServer, token};
 use crate::evidence::pades::{
     Addition, PdfSigner, PdfSigningKey, Report, Status, der, generate, pdf, verify_sealed_revision, x509,
 };
-use crate::pki::pkcs11::Hash;
+use crate::pki::signature_scheme::Hash;
 
 /// Counted from 2100, so that the tests' seals, which are made now, are older than all of their renewals.
 pub(crate) fn year(number: u64) -> Timestamp {
@@ -245,7 +245,7 @@ async fn a_seal_without_a_trusted_time_stamp_ends_with_its_certificate() {
     let (root, tsa) = (CertifiedKey::root("Root"), TimestampServer::start().await);
     let end = Timestamp::from_seconds(crate::now().seconds() + 86_400).unwrap();
     let own = root.issue_tsa(end);
-    let pem = |der: &Vec<u8>| crate::armor::encode("CERTIFICATE", der);
+    let pem = |der: &Vec<u8>| fairpost_proto::armor::encode("CERTIFICATE", der);
     let key = PdfSigningKey::from_pem(&own.key.serialize_pem()).unwrap();
     let signer = PdfSigner::new(key, &own.chain.iter().map(pem).collect::<String>()).unwrap();
     let stamping = signer.clone().with_timestamps(tsa.url()).unwrap().without_revocation_data();

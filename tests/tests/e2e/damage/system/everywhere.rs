@@ -6,8 +6,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fairpost::SealedMail;
 use fairpost::client::{Client, Options};
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::GetMetricsRequest;
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_node::reconfiguration::epoch_files::EpochFilePaths;

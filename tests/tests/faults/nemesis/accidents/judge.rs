@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, ensure};
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_node::store::{NO_TOKEN, read_stored_proofs};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_tests::history::{FinalState, History, Violation, check};

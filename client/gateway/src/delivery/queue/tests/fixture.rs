@@ -3,8 +3,7 @@
 use std::io::Cursor;
 use std::sync::Arc;
 
-use fairpost::spool::Spool;
-use fairpost::{Span, seal};
+use fairpost::{Span, Spool, seal};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, MockCluster};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

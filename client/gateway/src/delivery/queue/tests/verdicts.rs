@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
-use fairpost::delivery_certificate;
-use fairpost::spool::Spool;
-use fairpost::{Proof, SealedMail, Verdict, verify};
+use fairpost::{Proof, SealedMail, Spool, Verdict, delivery_certificate, verify};
 use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest};
 use mail_parser::{MessageParser, MimeHeaders as _};
 

@@ -1,6 +1,6 @@
 //! Tests of downloading delivery evidence through the API.
 
-use fairpost::spool::Spool;
+use fairpost::Spool;
 
 use super::ApiGateway;
 use crate::model::Stage;

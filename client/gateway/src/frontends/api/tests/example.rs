@@ -5,7 +5,7 @@ use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost::spool::Spool;
+use fairpost::Spool;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 

@@ -119,7 +119,15 @@ impl Firms {
         let (trust, cmp1) = (&self.cluster.trust, Options { protocol: Protocol::Cmp1, ..Options::default() });
         match card {
             Some(card) => seal::seal(&self.eve, card, trust, Options::default(), letter, &mut part),
-            None => seal::seal_to_address(&self.eve, &address(to), trust, cmp1, letter, &mut part),
+            None => seal::seal_with_opening(
+                &self.eve,
+                seal::Addressee::Address(&address(to)),
+                trust,
+                cmp1,
+                letter,
+                &mut part,
+                std::io::sink(),
+            ),
         }
         .unwrap();
         part
@@ -128,7 +136,8 @@ impl Firms {
     /// Passes a sealed mail to the inbound port, after these header `fields`. Returns its id.
     pub(super) async fn pass_inbound(&self, part: &[u8], fields: &str) -> String {
         let sealed = SealedMail::read(part).unwrap();
-        let message = MessageBuilder::new().attachment(fairpost::mail::MEDIA_TYPE, "message.fairpost", part);
+        let message =
+            MessageBuilder::new().attachment(fairpost::internal::mail::MEDIA_TYPE, "message.fairpost", part);
         let message = format!("{fields}{}", message.write_to_string().unwrap());
         self.pass_message(sealed.terms().recipient.address.as_str(), &message).await;
         sealed.exchange().to_string()

@@ -163,8 +163,9 @@ async fn a_second_factor_holds_against_keys_and_exports() {
 
     // The recipient passes the second factor on his page.
     let delivery = gateway.store.expect_delivery(id).await;
-    let authentication =
-        fairpost::authentication::Authentication::new(fairpost::authentication::Method::Passphrase);
+    let authentication = fairpost::internal::authentication::Authentication::new(
+        fairpost::internal::authentication::Method::Passphrase,
+    );
     let credentials = Credentials { authentication, confirmation: None, needs_confirmation: false };
     submit_answer(RecipientAgent::new(gateway), delivery, RecipientRequest::Accept, credentials)
         .await

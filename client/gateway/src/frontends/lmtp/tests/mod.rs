@@ -10,10 +10,9 @@ mod reports;
 
 use std::net::SocketAddr;
 
-use fairpost::mail::CoverMail;
+use fairpost::internal::mail::CoverMail;
 use fairpost::seal::Options;
-use fairpost::spool::Spool;
-use fairpost::{Address, Card, Protocol, SealedMail, Span, Verdict};
+use fairpost::{Address, Card, Protocol, SealedMail, Span, Spool, Verdict};
 use fairpost_proto::threshold_signing::Message;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -405,7 +404,7 @@ async fn foreign_sealed_mail(provider: &Provider, gateway: &Gateway) -> String {
         message_id: "elsewhere@certified.example.net",
         date: sealed.terms.created,
     };
-    fairpost::mail::pack(&cover, part.as_slice(), &mut mail).unwrap();
+    fairpost::internal::mail::pack(&cover, part.as_slice(), &mut mail).unwrap();
     format!(
         "Received: from elsewhere\r\nFairpost-Gateway: certified.example.net\r\n{}",
         String::from_utf8(mail).unwrap()

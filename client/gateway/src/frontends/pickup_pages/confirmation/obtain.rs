@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use axum::http::StatusCode;
 use axum::response::Response;
-use fairpost::confirmation::{self, Confirmation};
+use fairpost::internal::confirmation::{self, Confirmation};
 use fairpost::{SealedMail, Verdict};
 use fairpost_proto::cose::unverified_payload;
 use maud::html;

@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use fairpost::Verdict;
-use fairpost::confirmation::Confirmation;
+use fairpost::internal::confirmation::Confirmation;
 use fairpost_proto::cose::{Signed, unverified_payload};
 use fairpost_proto::evidence::Nro;
 use maud::{Markup, html};

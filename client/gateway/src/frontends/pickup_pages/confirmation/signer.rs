@@ -4,10 +4,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use fairpost::ca::Role;
-use fairpost::certificates::CertificateBundle;
-use fairpost::confirmation::{Confirmation, check_sender};
-use fairpost::identification::{OperatorId, TrustedCa};
-use fairpost::{Address, Identity, address};
+use fairpost::internal::address;
+use fairpost::internal::certificates::CertificateBundle;
+use fairpost::internal::confirmation::{Confirmation, check_sender};
+use fairpost::internal::identification::{OperatorId, TrustedCa};
+use fairpost::{Address, Identity};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{Signed, unverified_payload};
 use fairpost_proto::evidence::Nro;

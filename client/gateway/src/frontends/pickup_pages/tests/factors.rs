@@ -78,7 +78,11 @@ async fn the_mailbox_alone_signs_and_reads_nothing() {
 
     assert_eq!(ben.accept("factor=BLUE+harbour+7").await.status, StatusCode::SEE_OTHER);
     assert!(pickup.signed_requests().len() == 1 && ben.can_read().await);
-    assert!(ben.certificate(&pickup).await.contains(fairpost::authentication::Method::Passphrase.code()));
+    assert!(
+        ben.certificate(&pickup)
+            .await
+            .contains(fairpost::internal::authentication::Method::Passphrase.code())
+    );
     ben.browser.cookie = None;
     ben.accept("").await;
     assert!(!ben.can_read().await);

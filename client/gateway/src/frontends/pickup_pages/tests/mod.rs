@@ -25,9 +25,8 @@ use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderMap, Method, Request as HttpRequest, StatusCode};
 use fairpost::client::{self, Outcome};
-use fairpost::seal::{self, seal_to_address};
-use fairpost::spool::Spool;
-use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Span, Timestamp, Verdict};
+use fairpost::seal::{self, Addressee, seal_with_opening};
+use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Span, Spool, Timestamp, Verdict};
 use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::ids::{ExchangeId, KeyId};
 use fairpost_proto::threshold_signing::Message;
@@ -243,13 +242,14 @@ impl PickupGateway {
     ) -> MailForPickup {
         let options = seal::Options { protocol: Protocol::Cmp1, lifetime, now: Some(now) };
         let (mut sealed, recipient) = (Vec::new(), address(RECIPIENT));
-        let envelope = seal_to_address(
+        let envelope = seal_with_opening(
             &self.sender,
-            &recipient,
+            Addressee::Address(&recipient),
             &self.provider.trust,
             options,
             Cursor::new(mail),
             &mut sealed,
+            std::io::sink(),
         );
         self.store_for_pickup(envelope.unwrap(), &sealed).await
     }

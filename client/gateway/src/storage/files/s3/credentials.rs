@@ -55,7 +55,7 @@ impl CredentialSource {
                         path.display()
                     )
                 })?;
-                parse(&fairpost::armor::secret_text(&text), profile).with_context(|| {
+                parse(&fairpost_proto::armor::secret_text(&text), profile).with_context(|| {
                     format!(
                         "{} has no aws_access_key_id and aws_secret_access_key under [{profile}]",
                         path.display()

@@ -2,8 +2,7 @@
 
 use std::collections::HashSet;
 
-use fairpost::spool::Spool;
-use fairpost::{Protocol, Span, Timestamp};
+use fairpost::{Protocol, Span, Spool, Timestamp};
 use futures::future::{join_all, try_join_all};
 
 use crate::model::{DeliveryReport, Mail, MailForPickup, Stage, Task, TaskOutcome};

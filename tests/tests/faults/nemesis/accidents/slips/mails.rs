@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use anyhow::{Context as _, ensure};
-use fairpost::sealed_mail::SealedMail;
+use fairpost::SealedMail;
 use fairpost_proto::ids::{Timestamp, Verdict};
 
 use super::SlipRun;

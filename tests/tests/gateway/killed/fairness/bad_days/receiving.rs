@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::Cursor;
 
-use fairpost::seal::{Options, seal_to_address};
+use fairpost::seal::{Addressee, Options, seal_with_opening};
 use fairpost::{Address, Proof, Protocol, Span, Verdict, delivery_certificate};
 use fairpost_tests::release::Release;
 use fairpost_tests::{certified_identity, eventually};
@@ -83,9 +83,16 @@ impl Scenario {
             let options =
                 Options { protocol: Protocol::Cmp1, lifetime: Span::from_seconds(3 * 86_400), now: None };
             let recipient = Address::parse(to).unwrap();
-            let sealed =
-                seal_to_address(&eve, &recipient, &provider.cluster.trust, options, letter, &mut part)
-                    .unwrap();
+            let sealed = seal_with_opening(
+                &eve,
+                Addressee::Address(&recipient),
+                &provider.cluster.trust,
+                options,
+                letter,
+                &mut part,
+                std::io::sink(),
+            )
+            .unwrap();
             provider
                 .postfix
                 .deliver_inbound("eve@example.net", &[to], &pack(&sealed.terms, &part))
