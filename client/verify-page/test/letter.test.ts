@@ -121,6 +121,7 @@ test("warns of syntax that recipients read differently", () => {
   const inFile = (line: string): string =>
     part("multipart/mixed; boundary=b", `--b\r\n${attached("filename=a", `${line}\r\nPay 100`)}\r\n--b--`);
   const quotedPrintable = (body: string): string => `Content-Transfer-Encoding: quoted-printable\r\n${body}`;
+  const uuencode = (line: string): string => `Content-Transfer-Encoding: uuencode\r\n\r\n${line}\r\nend`;
   const parts = (count: number): string => nested("mixed", ...Array<string>(count).fill("\r\nx"));
   const pairs: [regular: string, irregular: string][] = [
     [inFile("--c"), inFile(`--b${" ".repeat(70_000)}x`)],
@@ -134,6 +135,10 @@ test("warns of syntax that recipients read differently", () => {
     [attached("filename=a; filename*=utf-8''a"), attached("filename*=utf-8''a; filename*0*=utf-8''b")],
     [quotedPrintable(attached("filename=a", "=39")), quotedPrintable(attached("filename=a", "=39=ZZ"))],
     [quotedPrintable("\r\n9=20\r\n00"), quotedPrintable("\r\n9=\r00")],
+    [uuencode("#8 )C"), uuencode("#8\t)C")],
+    [uuencode("#8`)C"), uuencode("#8\r)C")],
+    [uuencode("#86)C"), uuencode("#8\x80)C")],
+    [uuencode("#86)C".padEnd(998)), uuencode("#86)C".padEnd(999))],
     ["Subject: A\r\n\r\n", "Subject: A\r\nSubject: B\r\n\r\n"],
     ["Subject: A\r\n B\r\n\r\n", `Subject: A${" ".repeat(17_000)}B\r\n\r\n`],
     ["Subject: \xd0\x94\r\n\r\n", "Subject: \xe4\xc1\r\n\r\n"],

@@ -9,9 +9,9 @@ import { Invalid } from "../errors.ts";
 import { type Attachment, HEADER_FIELDS, type Letter, type Omission, type Section } from "../report.ts";
 import { preferredPart } from "./alternatives.ts";
 import { decodeText, shortenGaps, unflow } from "./body.ts";
-import { type Entity, MAX_FIELD, parameter, token } from "./header.ts";
+import { type Entity, MAX_FIELD, MAX_LINE, parameter, token } from "./header.ts";
 import { HtmlFilter } from "./html/filter.ts";
-import { decodeTransfer, field, type Part, parseParts } from "./parts.ts";
+import { decodeTransfer, field, isUuencode, type Part, parseParts } from "./parts.ts";
 import { extractPictures, PictureResolver, pictureType } from "./pictures.ts";
 import { decodeWords, subjectOf } from "./subject.ts";
 
@@ -36,6 +36,8 @@ const MAX_PICTURES = 2000;
 const FILE_PREFIX = /^(\xef\xbb\xbf)?(?:From (?:[^\n@]*@.*|.*:..:.. [12]... *)\r?\n)?/;
 const TNEF_SIGNATURE = "789f3e22";
 const ENCODED_BLOCK = /^(begin [0-7]{3,6} |-----BEGIN PGP MESSAGE-----)/m;
+/** Decoders differ on any character but printable ASCII and line ends, and on very long lines. */
+const IRREGULAR_UUENCODE = new RegExp(`[^ -~\\r\\n]|\\r(?!\\n)|^.{${MAX_LINE + 1}}`, "m");
 
 /** Formats that can contain the letter itself, by media type and by file name. */
 const CONTAINERS: [Omission, RegExp, RegExp][] = [
@@ -286,5 +288,6 @@ const hasBoundary = (content: string, boundaries: string[]): boolean =>
 /** Decoders differ on invalid escapes, and some drop the last bytes of base64 that lacks its padding. */
 function isStrictlyEncoded(source: string, encoding: string): boolean {
   if (encoding === "quoted-printable") return !/=(?![0-9a-f]{2}|\r?\n|$)/i.test(source);
+  if (isUuencode(encoding)) return !IRREGULAR_UUENCODE.test(source);
   return encoding !== "base64" || source.replace(/\s+/g, "").length % 4 === 0;
 }

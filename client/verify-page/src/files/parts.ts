@@ -65,9 +65,11 @@ export function decodeTransfer(entity: Entity): Bytes | undefined {
   const [{ body }, encoding] = [entity, token(field(entity, "content-transfer-encoding"))];
   if (encoding === "quoted-printable") return fromQuotedPrintable(trimLineEnds(body), body.includes(0x0d));
   if (encoding === "base64") return fromBase64(ascii(body));
-  if (/^(x-)?uue(ncode)?$/.test(encoding)) return fromUuencode(body);
+  if (isUuencode(encoding)) return fromUuencode(body);
   return /^([78]-?bit|binary|)$/.test(encoding) ? body : undefined;
 }
+
+export const isUuencode = (encoding: string): boolean => /^(x-)?uue(ncode)?$/.test(encoding);
 
 /** Absent if the lines claim far more bytes than they have. `begin` and `end` start with no valid length. */
 function fromUuencode(body: Bytes): Bytes | undefined {
