@@ -25,8 +25,9 @@ const MAX_FIELD_BYTES: usize = 16 << 10;
 #[derive(Default)]
 pub struct Header {
     fields: Vec<(&'static str, Vec<u8>)>,
-    /// Whether a continuation line belongs to the last of `fields`. None before the first line.
+    /// Whether a continuation line belongs to the last of `fields`. None before the first field.
     is_in_stored_field: Option<bool>,
+    begins_with_junk: bool,
     pub(super) has_second_subject: bool,
 }
 
@@ -40,19 +41,20 @@ impl Header {
         header
     }
 
-    /// Adds a line. Returns false if it is not a header line.
+    /// Adds a line. Returns false if it is junk: neither a field nor a continuation.
     pub(super) fn push_line(&mut self, line: &[u8]) -> bool {
         if self.is_in_stored_field.is_some() && matches!(line, [b' ' | b'\t', ..]) {
             self.append_to_field(line);
             return true;
         }
         let mut halves = line.splitn(2, |byte| *byte == b':');
-        let (Some(name), Some(value)) = (halves.next().map(<[u8]>::trim_ascii_end), halves.next()) else {
+        let name = halves.next().map(<[u8]>::trim_ascii_end);
+        let name = name.filter(|name| !name.is_empty() && name.iter().all(u8::is_ascii_graphic));
+        let (Some(name), Some(value)) = (name, halves.next()) else {
+            self.begins_with_junk |= !self.has_fields();
+            self.is_in_stored_field = self.has_fields().then_some(false);
             return false;
         };
-        if name.is_empty() || !name.iter().all(u8::is_ascii_graphic) {
-            return false;
-        }
         let field_name =
             STORED_FIELDS.into_iter().find(|field_name| field_name.as_bytes().eq_ignore_ascii_case(name));
         let new_field =
@@ -74,6 +76,15 @@ impl Header {
 
     pub(super) fn has_fields(&self) -> bool {
         self.is_in_stored_field.is_some()
+    }
+
+    /// Whether it can be a mail's. After junk, that takes a known field: many file formats have lines with a colon.
+    pub(super) fn is_of_mail(&self) -> bool {
+        if self.begins_with_junk { !self.fields.is_empty() } else { self.has_fields() }
+    }
+
+    pub(super) fn content_field_count(&self) -> usize {
+        self.fields.iter().filter(|(name, _)| name.starts_with("content-")).count()
     }
 
     /// How many bytes are kept.

@@ -97,13 +97,13 @@ enum Delimiter {
 impl<R: BufRead> Scanner<R> {
     /// Reads the entity that starts at the current line, up to the next delimiter of an enclosing multipart.
     fn read_entity(&mut self, default_type: &str) -> io::Result<Option<Entity>> {
-        let header = self.read_header()?;
+        let (header, start) = self.read_header()?;
         self.part_count += 1;
         self.header_bytes += header.stored_bytes();
         if self.part_count > MAX_PARTS || self.header_bytes > MAX_HEADER_BYTES {
             return Ok(None);
         }
-        let (start, depth, content_type) = (self.offset, self.boundaries.len(), header.content_type());
+        let (depth, content_type) = (self.boundaries.len(), header.content_type());
         let media_type = content_type.media_type().unwrap_or(default_type).to_owned();
         let should_split_parts = media_type.starts_with("multipart/") && depth < MAX_DEPTH;
         let (mut parts, mut preamble) = (Vec::new(), start..start);
@@ -135,10 +135,28 @@ impl<R: BufRead> Scanner<R> {
         start..end.max(start)
     }
 
-    /// As in Postfix, the first line that is not a header line starts the body.
-    fn read_header(&mut self) -> io::Result<Header> {
-        let mut header = Header::default();
-        while self.delimiter().is_none() && header.push_line(&self.line) {
+    /// Returns the header, and where the body starts.
+    ///
+    /// Fields are read up to the empty line, also after junk. But the junk may be a text that lacks the empty line
+    /// before it, so it starts the body unless a new `Content-` field follows. The verification page does the same.
+    fn read_header(&mut self) -> io::Result<(Header, u64)> {
+        let (mut header, mut junk_start) = (Header::default(), None::<u64>);
+        while self.delimiter().is_none() && !self.line.iter().all(|byte| b"\r\n".contains(byte)) {
+            let may_be_delimiter = self.line.starts_with(b"--");
+            if may_be_delimiter && junk_start.is_some() {
+                break;
+            }
+            let content_field_count = header.content_field_count();
+            if !header.push_line(&self.line) {
+                // A saved mail may have one line of text before its header. A file with more is no mail.
+                let is_before_mail = self.boundaries.is_empty() && !header.has_fields();
+                if may_be_delimiter || is_before_mail && (junk_start.is_some() || self.line.contains(&0)) {
+                    break;
+                }
+                junk_start = junk_start.or(Some(self.offset));
+            } else if header.content_field_count() > content_field_count {
+                junk_start = None;
+            }
             self.read_next_line()?;
             while self.previous_line_break_length == 0 && !self.line.is_empty() {
                 header.append_to_field(&self.line);
@@ -148,7 +166,7 @@ impl<R: BufRead> Scanner<R> {
         if matches!(self.line.as_slice(), b"\n" | b"\r\n") {
             self.read_next_line()?;
         }
-        Ok(header)
+        Ok((header, junk_start.unwrap_or(self.offset)))
     }
 
     fn skip_content(&mut self) -> io::Result<()> {
@@ -218,6 +236,20 @@ mod tests {
         let mail = "Content-Type: multipart/mixed; boundary=b\n\n--b\n\
                     Content-Type: multipart/mixed; boundary=b1\n\n--b1\n\none\n--b \nno header\n--b\n\nthree";
         assert_eq!(leaves(mail), ["one", "no header", "three"]);
+    }
+
+    #[test]
+    fn junk_starts_the_body_unless_a_new_content_field_follows() {
+        for (mail, expected) in [
+            ("To: a\nPay 900\nSubject: b\n\nend", "Pay 900\nSubject: b\n\nend"),
+            ("Content-Type: a/b\nPay 900\nContent-Type: c/d\n\nend", "Pay 900\nContent-Type: c/d\n\nend"),
+            ("To: a\nPay 900\n-- \nContent-Type: a/b\n\nend", "Pay 900\n-- \nContent-Type: a/b\n\nend"),
+            ("Dear Ben,\npay 900\nContent-Type: a/b\n\nend", "Dear Ben,\npay 900\nContent-Type: a/b\n\nend"),
+            ("To: a\njunk\nContent-Type: text/plain\nPay 900\n\nend", "Pay 900\n\nend"),
+            ("To: a\njunk\nContent-Type: text/plain\n\nend", "end"),
+        ] {
+            assert_eq!(leaves(mail), [expected]);
+        }
     }
 
     #[test]

@@ -43,7 +43,7 @@ impl Summary {
     pub fn read(mail: &mut (impl Read + Seek)) -> io::Result<Option<Self>> {
         mail.rewind()?;
         let root = Entity::read(BufReader::with_capacity(64 << 10, &mut *mail))?;
-        let Some(root) = root.filter(|root| root.header.has_fields()) else { return Ok(None) };
+        let Some(root) = root.filter(|root| root.header.is_of_mail()) else { return Ok(None) };
         let charset = root.charset();
         let (mut pending, mut attachments) = (vec![&root], Vec::new());
         while let Some(entity @ Entity { header, body, parts, .. }) = pending.pop() {
@@ -104,9 +104,22 @@ mod tests {
     }
 
     #[test]
+    fn a_subject_is_found_after_junk() {
+        for mail in ["To: a@b\njunk\nSubject: a\n\n", "123   \nSubject: a\n\n", "Subject: a\njunk\n b\n\n"] {
+            assert_eq!(summary(mail).unwrap().subject.as_deref(), Some("a"), "{mail}");
+        }
+    }
+
+    #[test]
     fn unparsed_content_has_no_summary() {
-        for content in ["", "%PDF-1.7\n", "From 10:00:00 noon\nSubject: a\n", mail_with_files(1000).as_str()]
-        {
+        for content in [
+            "",
+            "%PDF-1.7\n",
+            "%PDF-1.7\n1 0 obj\nstream\nSubject: a\nContent-Type: a/b\n\n",
+            "%!PS-Adobe-3.0\n%%Title: a\n",
+            "a.eml\0\0To: a@b\nSubject: a\n\n",
+            mail_with_files(1000).as_str(),
+        ] {
             assert!(summary(content).is_none(), "{content:.50}");
         }
         assert_eq!(summary(&mail_with_files(999)).unwrap().attachments.len(), 999);

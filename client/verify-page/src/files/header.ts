@@ -10,7 +10,10 @@ const MAX_HEADER = 256 * 1024;
 export const MAX_FIELD = 16 * 1024;
 /** RFC 5322 §2.1.1. */
 export const MAX_LINE = 998;
-const FIELD = /([!-9;-~]+)[ \t]*:[^\n]*(?:\n[ \t][^\n]*)*\n?/gy;
+/** A field with its name, or else a line of junk. */
+const FIELD_OR_JUNK = /([!-9;-~]+)[ \t]*:[^\n]*(?:\n[ \t][^\n]*)*\n?|[^\n]+\n?/gy;
+/** Those that the recipient's page reads. */
+const CONTENT_FIELD = /^content-(disposition|id|location|transfer-encoding|type)$/i;
 const PARAMETER = /;[ \t]*([\w*-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"?|([^;]*))/g;
 const MIME_FIELDS = ["content-type", "content-disposition", "content-transfer-encoding"];
 const DISPLAYED_FIELDS = [...MIME_FIELDS, ...HEADER_FIELDS];
@@ -25,12 +28,28 @@ export interface Entity {
   isAmbiguous: boolean;
 }
 
-/** As on the recipient's page, the first line that is not a field starts the body. */
-export function parseEntity(part: Bytes): Entity {
+/**
+ * As on the recipient's page, fields are read up to the empty line, also after junk. But the junk may be a text that
+ * lacks the empty line before it, so it starts the body unless a new `Content-` field follows.
+ */
+export function parseEntity(part: Bytes, isMail: boolean): Entity {
   const fields = new Map<string, string[]>();
   let end = 0;
+  let junkStart: number | undefined;
   let hasIrregularLine = false;
-  for (const [line, name = ""] of ascii(part.subarray(0, 2 * MAX_HEADER)).matchAll(FIELD)) {
+  for (const [line, name = ""] of ascii(part.subarray(0, 2 * MAX_HEADER)).matchAll(FIELD_OR_JUNK)) {
+    const mayBeDelimiter = line.startsWith("--");
+    if (/^[\r\n]+$/.test(line) || (mayBeDelimiter && junkStart !== undefined)) break;
+    if (name === "") {
+      // A saved mail may have one line of text before its header. A file with more is no mail.
+      const isBeforeMail = isMail && fields.size === 0;
+      if (mayBeDelimiter || (isBeforeMail && (end > 0 || line.includes("\0")))) break;
+      junkStart ??= end;
+      hasIrregularLine = true;
+      end += line.length;
+      continue;
+    }
+    if (CONTENT_FIELD.test(name) && !fields.has(name.toLowerCase())) junkStart = undefined;
     const raw = part.subarray(end + line.indexOf(":") + 1, end + line.length);
     const values = fields.get(name.toLowerCase()) ?? [];
     const text = decode(raw, "utf-8");
@@ -40,7 +59,7 @@ export function parseEntity(part: Bytes): Entity {
     values.push((text ?? ascii(raw)).replace(/[\r\n]/g, ""));
     fields.set(name.toLowerCase(), values);
     end += line.length;
-    ensure(end <= MAX_HEADER, "a header is too long");
+    ensure((junkStart ?? end) <= MAX_HEADER, "a header is too long");
   }
   const emptyLine = /^\r?\n/.exec(ascii(part.subarray(end, end + 2)))?.[0] ?? "";
   const lacksEmptyLine = emptyLine === "" && end < part.length;
@@ -48,7 +67,7 @@ export function parseEntity(part: Bytes): Entity {
     fields.get(name)?.some((value, _, [first]) => value !== first || !isRegular(value)),
   );
   const isAmbiguous = lacksEmptyLine || hasIrregularLine || hasIrregularField;
-  return { fields, body: part.subarray(end + emptyLine.length), isAmbiguous };
+  return { fields, body: part.subarray(junkStart ?? end + emptyLine.length), isAmbiguous };
 }
 
 /** Whether a MIME field avoids the syntax that parsers resolve differently, such as a repeated parameter. */

@@ -23,7 +23,7 @@ export function parseParts(mail: Bytes): Part {
   let partCount = 0;
   const parse = (bytes: Bytes, parentType: string, depth: number): Part => {
     ensure(++partCount <= MAX_PARTS && depth <= MAX_DEPTH, "too many parts");
-    const entity = parseEntity(bytes);
+    const entity = parseEntity(bytes, depth === 0);
     const type = field(entity, "content-type");
     const defaultType = parentType === "multipart/digest" ? "message/rfc822" : "text/plain";
     const mediaType = token(type).includes("/") ? token(type) : defaultType;
