@@ -3,7 +3,10 @@
 use mail_parser::decoders::base64::base64_decode;
 use percent_encoding::percent_decode;
 
-use super::charset;
+use super::{charset, find};
+
+/// How many unescaped question marks the text of a word may have. The limit keeps decoding linear.
+const MAX_QUESTION_MARKS: usize = 16;
 
 /// An encoded word, with its transfer encoding removed.
 pub(super) struct EncodedWord<'a> {
@@ -16,12 +19,16 @@ pub(super) struct EncodedWord<'a> {
 impl<'a> EncodedWord<'a> {
     /// The encoded word at the start of `raw`, if there is one.
     pub(super) fn parse(raw: &'a [u8]) -> Option<Self> {
-        let mut fields = raw.strip_prefix(b"=?")?.splitn(4, |byte| *byte == b'?');
-        let (label, encoding, text) = (fields.next()?, fields.next()?, fields.next()?);
-        let rest = fields.next()?.strip_prefix(b"=")?;
+        let mut fields = raw.strip_prefix(b"=?")?.splitn(3, |byte| *byte == b'?');
+        let (label, encoding, tail) = (fields.next()?, fields.next()?, fields.next()?);
+        let question_marks = (0..tail.len()).filter(|index| tail.get(*index) == Some(&b'?'));
+        let end =
+            question_marks.take(MAX_QUESTION_MARKS + 1).find(|index| tail.get(*index + 1) == Some(&b'='))?;
+        let (text, rest) = (tail.get(..end)?, tail.get(end + 2..)?);
         let bytes = match encoding {
-            b"B" | b"b" => decode_b(text)?,
-            b"Q" | b"q" => decode_q(text),
+            b"B" | b"b" if !text.contains(&b'?') => decode_b(text)?,
+            // A word that lacks its end must not swallow the next one.
+            b"Q" | b"q" if find(text, b"=?").is_none() => decode_q(text),
             _ => return None,
         };
         // RFC 2231 §5: a language may follow the charset.
@@ -87,10 +94,19 @@ mod tests {
             ("=?shift_jis?q?=8C?=\t=?Shift_JIS?q?=5F?=", "契"),
             ("=?iso-2022-jp?B?GyRCN0AbKEI=?= =?iso-2022-jp?B?GyRCTHMbKEI=?=", "契約"),
             ("=?latin1?q?=E4?= =?koi8-r*ru?q?=E4?= and =?utf-8?q?10%25_off?=", "äД and 10%25 off"),
+            ("=?utf-8?Q?Noch_Fragen??= =?utf-8?Q?_Ja?_Gut?=", "Noch Fragen? Ja? Gut"),
+            ("=?utf-8?q?a =?utf-8?q?b?=", "=?utf-8?q?a b"),
             ("a =?b?c =? d ?=", "a =?b?c =? d ?="),
             ("=?utf-8?q?a=0D=0ABcc:_b?=", "a  Bcc: b"),
         ] {
             assert_eq!(decode(raw.as_bytes(), None), expected);
         }
+    }
+
+    #[test]
+    fn question_marks_in_a_word_are_limited() {
+        let word = |count: usize| format!("=?utf-8?q?{}?=", "?".repeat(count));
+        assert_eq!(decode(word(MAX_QUESTION_MARKS).as_bytes(), None), "?".repeat(MAX_QUESTION_MARKS));
+        assert_eq!(decode(word(MAX_QUESTION_MARKS + 1).as_bytes(), None), word(MAX_QUESTION_MARKS + 1));
     }
 }

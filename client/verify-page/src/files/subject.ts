@@ -3,7 +3,8 @@
 import { ascii, type Bytes, concat, decode, fromBase64, utf8 } from "../bytes.ts";
 import { fromQuotedPrintable } from "./mail.ts";
 
-const WORD = /=\?([\w-]+)(?:\*[\w-]+)?\?([bq])\?([^?\s]*)\?=/gi;
+/** As on the recipient's page, its text may have 16 unescaped question marks, but not the start of another word. */
+const WORD = /=\?([\w-]+)(?:\*[\w-]+)?\?([bq])\?((?:(?:[^?\s]*[^?\s=])?\?(?!=)){0,16}[^?\s]*)\?=/gi;
 const MAX_HEADER = 256 * 1024;
 const MAX_SUBJECT = 4096;
 
