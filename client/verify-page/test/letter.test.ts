@@ -102,6 +102,7 @@ test("reads irregular mails as recipients do, and warns", () => {
     part("multipart/mixed; boundary=a\r\nContent-Type: multipart/mixed; boundary=b", twoWays),
     part("multipart/mixed; boundary=a", "--a\r\n\r\nPay 900"),
     part("multipart/mixed; boundary=a", "Pay 900"),
+    part("multipart/mixed; boundary=a (comment)", twoWays),
     part("text/plain charset=utf-7", "Pay 900"),
     part(`text/plain; x=${"x".repeat(17_000)}; charset=utf-8`, "Pay 900"),
     part("text/plain\r\nContent-Type: image/png", "Pay 900"),

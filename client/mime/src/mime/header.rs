@@ -3,7 +3,7 @@
 use mail_parser::MessageParser;
 
 use super::encoded_words::{self, EncodedWord};
-use super::{Encoding, Parameters};
+use super::{Encoding, Parameters, without_comments};
 
 const STORED_FIELDS: [&str; 11] = [
     "cc",
@@ -147,6 +147,16 @@ impl Header {
 
     pub fn content_type(&self) -> Parameters {
         Parameters::parse(self.raw_value("content-type"))
+    }
+
+    /// The boundary without comments, and as it is written: some senders don't quote one that has parentheses.
+    pub(super) fn boundary_spellings(&self) -> Vec<Vec<u8>> {
+        let raw = self.raw_value("content-type");
+        let stripped = Parameters::parse(without_comments(raw).trim_ascii());
+        let boundary = stripped.boundary().filter(|boundary| !boundary.is_empty());
+        let mut spellings: Vec<_> = boundary.into_iter().chain(Parameters::parse(raw).boundary()).collect();
+        spellings.dedup();
+        spellings
     }
 
     pub fn disposition(&self) -> Parameters {

@@ -13,7 +13,7 @@ mod summary;
 mod transfer;
 
 pub use header::Header;
-pub use parameters::Parameters;
+pub use parameters::{Parameters, without_comments};
 pub use smime::{CmsType, SignedContentReader};
 pub use structure::Entity;
 pub use summary::{FileList, ListedFile, Summary};

@@ -15,10 +15,13 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    /// `raw` is an unfolded field's value, without white space before it.
+    /// `raw` is an unfolded field's value, without white space before it. Parameters keep what looks like a comment,
+    /// because of file names such as `name=a (1).pdf`.
     pub fn parse(raw: &[u8]) -> Self {
-        let end = raw.iter().position(|byte| b"; \t(".contains(byte)).unwrap_or(raw.len());
-        let (value, mut rest) = raw.split_at(end);
+        let is_separator = |byte: &u8| b"; \t(".contains(byte);
+        let stripped = without_comments(raw);
+        let value = stripped.trim_ascii_start().split(is_separator).next().unwrap_or_default();
+        let (_, mut rest) = raw.split_at(raw.iter().position(is_separator).unwrap_or(raw.len()));
         let mut parameters = Vec::new();
         while let Some(equals) = rest.iter().position(|byte| *byte == b'=') {
             let (before, after) = rest.split_at(equals);
@@ -92,6 +95,27 @@ impl Parameters {
         }
         Some((bytes, charset_label))
     }
+}
+
+/// A field's value without CRs and comments (RFC 5322 §3.2.2).
+pub fn without_comments(field: &[u8]) -> Vec<u8> {
+    let mut value = Vec::new();
+    let (mut is_quoted, mut is_escaped, mut comment_depth) = (false, false, 0_usize);
+    for byte in field {
+        let is_in_comment = comment_depth > 0;
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' if is_quoted || is_in_comment => is_escaped = true,
+            b'"' if !is_in_comment => is_quoted = !is_quoted,
+            b'(' if !is_quoted => comment_depth += 1,
+            b')' if is_in_comment => comment_depth -= 1,
+            _ => {}
+        }
+        if !is_in_comment && comment_depth == 0 && *byte != b'\r' {
+            value.push(*byte);
+        }
+    }
+    value
 }
 
 /// The quoted or unquoted value at the start of `raw`, and what follows it.

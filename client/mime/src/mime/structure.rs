@@ -81,8 +81,8 @@ struct Scanner<R> {
     offset: u64,
     /// The length of the line break before the current line; 0 within a long line.
     previous_line_break_length: u64,
-    /// Those of the enclosing multiparts, the outermost first.
-    boundaries: Vec<Vec<u8>>,
+    /// For each enclosing multipart, the spellings of its boundary. The outermost is first.
+    boundaries: Vec<Vec<Vec<u8>>>,
     part_count: usize,
     header_bytes: usize,
 }
@@ -107,9 +107,10 @@ impl<R: BufRead> Scanner<R> {
         let media_type = content_type.media_type().unwrap_or(default_type).to_owned();
         let should_split_parts = media_type.starts_with("multipart/") && depth < MAX_DEPTH;
         let (mut parts, mut preamble) = (Vec::new(), start..start);
-        if let Some(boundary) = content_type.boundary().filter(|_| should_split_parts) {
+        let spellings = if should_split_parts { header.boundary_spellings() } else { Vec::new() };
+        if !spellings.is_empty() {
             let part_type = if media_type == "multipart/digest" { "message/rfc822" } else { "text/plain" };
-            self.boundaries.push(boundary);
+            self.boundaries.push(spellings);
             self.skip_content()?;
             preamble = self.content_since(start);
             while self.delimiter() == Some(Delimiter::NextPart(depth)) {
@@ -179,12 +180,12 @@ impl<R: BufRead> Scanner<R> {
     fn delimiter(&self) -> Option<Delimiter> {
         let line =
             self.line.strip_prefix(b"--").filter(|_| self.previous_line_break_length > 0)?.trim_ascii_end();
-        self.boundaries.iter().enumerate().rev().find_map(|(depth, boundary)| {
-            match line.strip_prefix(boundary.as_slice())? {
+        self.boundaries.iter().enumerate().rev().find_map(|(depth, spellings)| {
+            spellings.iter().find_map(|boundary| match line.strip_prefix(boundary.as_slice())? {
                 b"" => Some(Delimiter::NextPart(depth)),
                 b"--" => Some(Delimiter::Close(depth)),
                 _ => None,
-            }
+            })
         })
     }
 

@@ -1,7 +1,7 @@
 //! Finds the header fields that describe a MIME part (RFC 2045 §5, RFC 2183), also in a header that was damaged.
 
 use fairpost_common::text::excerpt;
-use fairpost_mime::mime::Parameters;
+use fairpost_mime::mime::{Parameters, without_comments};
 
 use super::body::{Encoding, begins_inline_base64};
 use super::line_reader::{Lines, MAX_BOUNDARY, MimePartTerminator};
@@ -107,8 +107,11 @@ pub(super) fn read(
             value.extend_from_slice(text);
         }
     };
-    let [content_type, disposition, encoding] =
-        values.map(|value| Parameters::parse(without_comments(&value).trim_ascii()));
+    let [content_type, disposition, encoding] = values.map(|field| {
+        // Relays add comments, also after a file name, where they would hide its extension.
+        let value = without_comments(field.strip_prefix(b":").unwrap_or(field.as_slice()));
+        Parameters::parse(value.trim_ascii())
+    });
     Ok((part(&content_type, &disposition, &encoding, default_type, has_header), terminator))
 }
 
@@ -158,25 +161,4 @@ pub(super) fn begins_mail(text: &[u8]) -> bool {
         && header.iter().any(|line| {
             MIME_FIELDS.iter().any(|field_name| name(line).eq_ignore_ascii_case(field_name.as_bytes()))
         })
-}
-
-/// What follows a field's name and colon, without CRs and the comments that relays add (RFC 5322 §3.2.2).
-fn without_comments(field: &[u8]) -> Vec<u8> {
-    let mut value = Vec::new();
-    let (mut is_quoted, mut is_escaped, mut comment_depth) = (false, false, 0_usize);
-    for byte in field.strip_prefix(b":").unwrap_or(field) {
-        let is_in_comment = comment_depth > 0;
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' if is_quoted || is_in_comment => is_escaped = true,
-            b'"' if !is_in_comment => is_quoted = !is_quoted,
-            b'(' if !is_quoted => comment_depth += 1,
-            b')' if is_in_comment => comment_depth -= 1,
-            _ => {}
-        }
-        if !is_in_comment && comment_depth == 0 && *byte != b'\r' {
-            value.push(*byte);
-        }
-    }
-    value
 }

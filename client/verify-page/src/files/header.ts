@@ -91,8 +91,26 @@ function isRegular(field: string): boolean {
   return /^[ \t]*([\w.+/-]+[ \t;]*(\([\w .-]*\))?)?$/.test(field.replace(PARAMETER, ""));
 }
 
+/** RFC 5322 §3.2.2. */
+export function withoutComments(field: string): string {
+  if (!field.includes("(")) return field;
+  let [value, depth] = ["", 0];
+  let [isQuoted, isEscaped] = [false, false];
+  for (const char of field) {
+    const isInComment = depth > 0;
+    if (isEscaped) isEscaped = false;
+    else if (char === "\\") isEscaped = isQuoted || isInComment;
+    else if (char === '"' && !isInComment) isQuoted = !isQuoted;
+    else if (char === "(" && !isQuoted) depth++;
+    else if (char === ")" && isInComment) depth--;
+    if (!isInComment && depth === 0) value += char;
+  }
+  return value;
+}
+
 /** A field's value without parameters and comments, in lower case. */
-export const token = (value = ""): string => /^[\s"']*([^\s;("']*)/.exec(value)?.[1]?.toLowerCase() ?? "";
+export const token = (value = ""): string =>
+  /^[\s"']*([^\s;("']*)/.exec(withoutComments(value))?.[1]?.toLowerCase() ?? "";
 
 /** The first occurrence counts, as on the recipient's page. */
 export function parameter(field: string, name: string): string | undefined {

@@ -2,7 +2,7 @@
 
 import { ascii, type Bytes, fromBase64 } from "../bytes.ts";
 import { ensure } from "../errors.ts";
-import { type Entity, MAX_LINE, parameter, parseEntity, token } from "./header.ts";
+import { type Entity, MAX_LINE, parameter, parseEntity, token, withoutComments } from "./header.ts";
 import { fromQuotedPrintable } from "./mail.ts";
 
 const [MAX_PARTS, MAX_DEPTH] = [10_000, 16];
@@ -28,10 +28,13 @@ export function parseParts(mail: Bytes): Part {
     const defaultType = parentType === "multipart/digest" ? "message/rfc822" : "text/plain";
     const mediaType = token(type).includes("/") ? token(type) : defaultType;
     if (!mediaType.startsWith("multipart/")) return { entity, mediaType, children: [] };
-    const boundary = parameter(type, "boundary")?.trimEnd() ?? "";
-    const { preamble, parts, epilogue } = splitMultipart(entity.body, boundary);
+    // Some senders don't quote a boundary that has parentheses, so it counts with and without comments.
+    const stripped = withoutComments(type);
+    entity.isAmbiguous ||= stripped !== type;
+    const spellings = [stripped, type].map((value) => parameter(value, "boundary")?.trimEnd() ?? "");
+    const { preamble, parts, epilogue } = splitMultipart(entity.body, spellings);
     const children = parts.map((part) => parse(part, mediaType, depth + 1));
-    return { entity, mediaType, children, boundary, preamble, epilogue };
+    return { entity, mediaType, children, boundary: spellings[0] ?? "", preamble, epilogue };
   };
   return parse(mail, "", 0);
 }
@@ -40,10 +43,11 @@ export function parseParts(mail: Bytes): Part {
 export const field = ({ fields }: Entity, name: string): string => fields.get(name)?.[0] ?? "";
 
 /** The line end before a delimiter belongs to the delimiter. Without a closing delimiter there is no epilogue. */
-function splitMultipart(body: Bytes, boundary: string): { preamble: Bytes; parts: Bytes[]; epilogue?: Bytes } {
-  const literal = boundary.replace(/\W/g, "\\$&");
-  if (literal === "" || boundary.length > MAX_LINE) return { preamble: body, parts: [] };
-  const delimiter = new RegExp(`(?:^|\\r?\\n)--${literal}(--)?(?=([ \\t\\f\\r]{0,${MAX_LINE}}(?:\\n|$)))`, "g");
+function splitMultipart(body: Bytes, spellings: string[]): { preamble: Bytes; parts: Bytes[]; epilogue?: Bytes } {
+  const usable = [...new Set(spellings)].filter((boundary) => boundary !== "" && boundary.length <= MAX_LINE);
+  if (usable.length === 0) return { preamble: body, parts: [] };
+  const literals = usable.map((boundary) => boundary.replace(/\W/g, "\\$&")).join("|");
+  const delimiter = new RegExp(`(?:^|\\r?\\n)--(?:${literals})(--)?(?=([ \\t\\f\\r]{0,${MAX_LINE}}(?:\\n|$)))`, "g");
   const chunks: Bytes[] = [];
   let start = 0;
   let epilogue: Bytes | undefined;
