@@ -31,24 +31,18 @@ pub struct Entity {
 impl Entity {
     /// Reads a message to its end. None if it has too many parts.
     pub fn read(input: impl BufRead) -> io::Result<Option<Self>> {
-        let mut scanner = Scanner {
-            input,
-            line: Vec::new(),
-            offset: 0,
-            previous_line_break_length: 0,
-            boundaries: Vec::new(),
-            part_count: 0,
-            header_bytes: 0,
-        };
-        scanner.read_next_line()?;
-        if scanner.line.starts_with(BYTE_ORDER_MARK) {
-            scanner.line.drain(..BYTE_ORDER_MARK.len());
-            scanner.offset = BYTE_ORDER_MARK.len() as u64;
-        }
-        if begins_mbox(&scanner.line) {
-            scanner.read_next_line()?;
-        }
-        scanner.read_entity("text/plain")
+        Scanner::new(input)?.read_entity("text/plain")
+    }
+
+    /// Reads only a message's header.
+    pub(super) fn read_header(input: impl BufRead) -> io::Result<Header> {
+        Ok(Scanner::new(input)?.read_header()?.0)
+    }
+
+    /// Whether it has a multipart that was too deep to be split. `depth` is its own.
+    pub(super) fn is_too_deep(&self, depth: usize) -> bool {
+        depth == MAX_DEPTH && self.media_type.starts_with("multipart/")
+            || self.parts.iter().any(|part| part.is_too_deep(depth + 1))
     }
 
     /// Whether it is a file, and not a multipart or merely a text of the letter. A multipart without parts is a text.
@@ -95,6 +89,28 @@ enum Delimiter {
 }
 
 impl<R: BufRead> Scanner<R> {
+    /// Skips what a saved message may have before its header.
+    fn new(input: R) -> io::Result<Self> {
+        let mut scanner = Self {
+            input,
+            line: Vec::new(),
+            offset: 0,
+            previous_line_break_length: 0,
+            boundaries: Vec::new(),
+            part_count: 0,
+            header_bytes: 0,
+        };
+        scanner.read_next_line()?;
+        if scanner.line.starts_with(BYTE_ORDER_MARK) {
+            scanner.line.drain(..BYTE_ORDER_MARK.len());
+            scanner.offset = BYTE_ORDER_MARK.len() as u64;
+        }
+        if begins_mbox(&scanner.line) {
+            scanner.read_next_line()?;
+        }
+        Ok(scanner)
+    }
+
     /// Reads the entity that starts at the current line, up to the next delimiter of an enclosing multipart.
     fn read_entity(&mut self, default_type: &str) -> io::Result<Option<Entity>> {
         let (header, start) = self.read_header()?;

@@ -18,8 +18,8 @@ pub struct Summary {
     pub subject: Option<String>,
     /// With angle brackets.
     pub message_id: Option<String>,
-    /// In the mail's order.
-    pub attachments: Vec<ListedFile>,
+    /// In the mail's order. `None` if the mail has too many parts, or nests them too deeply.
+    pub attachments: Option<Vec<ListedFile>>,
 }
 
 /// An attachment, as a mail program saves it. The gateway stores it.
@@ -39,34 +39,50 @@ pub struct FileList {
 }
 
 impl Summary {
-    /// `None` if `mail` has too many parts, or no header: arbitrary bytes can be sealed.
+    /// `None` if `mail` has no header: arbitrary bytes can be sealed.
     pub fn read(mail: &mut (impl Read + Seek)) -> io::Result<Option<Self>> {
         mail.rewind()?;
-        let root = Entity::read(BufReader::with_capacity(64 << 10, &mut *mail))?;
-        let Some(root) = root.filter(|root| root.header.is_of_mail()) else { return Ok(None) };
-        let charset = root.charset();
-        let (mut pending, mut attachments) = (vec![&root], Vec::new());
-        while let Some(entity @ Entity { header, body, parts, .. }) = pending.pop() {
-            pending.extend(parts.iter().rev());
-            if entity.is_attachment() {
-                mail.seek(SeekFrom::Start(body.start))?;
-                let (encoded, mut hash) = (mail.by_ref().take(body.end - body.start), Sha256::new());
-                let mut content = TransferDecoder::new(encoded, header.encoding().unwrap_or(Encoding::Plain));
-                let bytes = io::copy(&mut content, &mut hash)?;
-                let name = header.file_name(charset.as_deref());
-                attachments.push(ListedFile { name, bytes, sha256: hash.finalize().into() });
-            }
+        let header = Entity::read_header(BufReader::new(&mut *mail))?;
+        if !header.is_of_mail() {
+            return Ok(None);
         }
-        let subject = root.header.text("subject", charset.as_deref());
-        let subject = (!subject.is_empty() && !root.header.has_second_subject).then_some(subject);
-        Ok(Some(Self { subject, message_id: root.header.message_id(), attachments }))
+        mail.rewind()?;
+        let root = Entity::read(BufReader::with_capacity(64 << 10, &mut *mail))?;
+        let charset = root.as_ref().map_or_else(|| header.content_type().charset(), Entity::charset);
+        let attachments = match root {
+            Some(root) if !root.is_too_deep(0) => Some(list_files(&root, mail, charset.as_deref())?),
+            _ => None,
+        };
+        let subject = header.text("subject", charset.as_deref());
+        let subject = (!subject.is_empty() && !header.has_second_subject).then_some(subject);
+        Ok(Some(Self { subject, message_id: header.message_id(), attachments }))
     }
 }
 
+fn list_files(
+    root: &Entity,
+    mail: &mut (impl Read + Seek),
+    charset_hint: Option<&str>,
+) -> io::Result<Vec<ListedFile>> {
+    let (mut pending, mut files) = (vec![root], Vec::new());
+    while let Some(entity @ Entity { header, body, parts, .. }) = pending.pop() {
+        pending.extend(parts.iter().rev());
+        if entity.is_attachment() {
+            mail.seek(SeekFrom::Start(body.start))?;
+            let (encoded, mut hash) = (mail.by_ref().take(body.end - body.start), Sha256::new());
+            let mut content = TransferDecoder::new(encoded, header.encoding().unwrap_or(Encoding::Plain));
+            let bytes = io::copy(&mut content, &mut hash)?;
+            let name = header.file_name(charset_hint);
+            files.push(ListedFile { name, bytes, sha256: hash.finalize().into() });
+        }
+    }
+    Ok(files)
+}
+
 impl FileList {
-    /// Leaves the mail at its start. The list is empty if the mail has no [`Summary`].
+    /// Leaves the mail at its start. The list is empty if the attachments can't be listed.
     pub fn read(mail: &mut (impl Read + Seek)) -> io::Result<Self> {
-        let mut files = Summary::read(mail)?.map(|summary| summary.attachments).unwrap_or_default();
+        let mut files = Summary::read(mail)?.and_then(|summary| summary.attachments).unwrap_or_default();
         mail.rewind()?;
         let omitted = files.len().saturating_sub(MAX_FILES);
         files.truncate(MAX_FILES);
@@ -118,11 +134,28 @@ mod tests {
             "%PDF-1.7\n1 0 obj\nstream\nSubject: a\nContent-Type: a/b\n\n",
             "%!PS-Adobe-3.0\n%%Title: a\n",
             "a.eml\0\0To: a@b\nSubject: a\n\n",
-            mail_with_files(1000).as_str(),
         ] {
             assert!(summary(content).is_none(), "{content:.50}");
         }
-        assert_eq!(summary(&mail_with_files(999)).unwrap().attachments.len(), 999);
+    }
+
+    #[test]
+    fn a_mail_past_a_limit_keeps_its_subject_and_has_no_list() {
+        let nested = |depth: usize| {
+            let level =
+                |index: usize| format!("Content-Type: multipart/mixed; boundary={index}\n\n--{index}\n");
+            format!("{}Content-Type: a/b\n\nx", (0..depth).map(level).collect::<String>())
+        };
+        for (mail, expected_count) in [
+            (mail_with_files(999), Some(999)),
+            (mail_with_files(1000), None),
+            (nested(40), Some(1)),
+            (nested(41), None),
+        ] {
+            let found = summary(&format!("Subject: a\nMessage-ID: <a@b>\n{mail}")).unwrap();
+            assert_eq!((found.subject.as_deref(), found.message_id.as_deref()), (Some("a"), Some("<a@b>")));
+            assert_eq!(found.attachments.map(|files| files.len()), expected_count);
+        }
     }
 
     #[test]

@@ -99,9 +99,13 @@ impl PageContentBuilder<'_> {
         if let Some(summary) = &facts.mail_summary {
             let mut rows: Vec<_> =
                 summary.subject.iter().map(|subject| self.row("subject", subject.clone())).collect();
-            let names: Vec<_> = summary.attachments.iter().map(|file| file.name.as_deref()).collect();
-            rows.push(self.attachment_names(&names, 0));
-            blocks.extend([LayoutBlock::Heading(texts.get("content")), LayoutBlock::Rows(rows)]);
+            if let Some(attachments) = &summary.attachments {
+                let names: Vec<_> = attachments.iter().map(|file| file.name.as_deref()).collect();
+                rows.push(self.attachment_names(&names, 0));
+            }
+            if !rows.is_empty() {
+                blocks.extend([LayoutBlock::Heading(texts.get("content")), LayoutBlock::Rows(rows)]);
+            }
         }
         blocks.extend(self.unproved_statements(max_events));
         blocks.extend([
@@ -256,7 +260,8 @@ impl PageContentBuilder<'_> {
         let texts = self.texts;
         let mut rows = Vec::new();
         rows.extend(summary.message_id.clone().map(|id| self.row("message-id", id)));
-        for attachment in summary.attachments.iter().take(MAX_ATTACHMENTS) {
+        let attachments = summary.attachments.as_deref().unwrap_or_default();
+        for attachment in attachments.iter().take(MAX_ATTACHMENTS) {
             rows.extend(attachment_rows(
                 texts,
                 attachment.name.as_deref(),
@@ -264,7 +269,7 @@ impl PageContentBuilder<'_> {
                 &Digest::new(attachment.sha256),
             ));
         }
-        let omitted = summary.attachments.len().saturating_sub(MAX_ATTACHMENTS);
+        let omitted = attachments.len().saturating_sub(MAX_ATTACHMENTS);
         if omitted > 0 {
             rows.push(
                 self.row("attachments", texts.format("more-attachments", &[("count", &omitted.to_string())])),

@@ -480,7 +480,7 @@ mod tests {
         for vector in vectors {
             let name = vector["name"].as_str().unwrap();
             let mail = vector["mail"].as_str().map_or_else(|| read(&format!("samples/{name}")), Vec::from);
-            let listed_files = Summary::read(&mut Cursor::new(&mail)).unwrap().unwrap().attachments;
+            let listed_files = Summary::read(&mut Cursor::new(&mail)).unwrap().unwrap().attachments.unwrap();
             let found: Value = listed_files
                 .iter()
                 .map(|file| json!({"name": file.name, "bytes": file.bytes, "sha256": hex::encode(file.sha256)}))

@@ -3,7 +3,7 @@
 use std::io;
 
 use fairpost::Spool;
-use fairpost_mime::mime::Summary;
+use fairpost_mime::mime::{ListedFile, Summary};
 use serde::Serialize;
 
 /// The JSON key `mail`.
@@ -25,29 +25,33 @@ struct Attachment {
 impl MailListing {
     pub(super) fn of(mail: &mut Spool) -> io::Result<Self> {
         let Some(summary) = Summary::read(mail)? else { return Ok(Self::default()) };
-        let attachments = summary.attachments.into_iter().map(|file| Attachment {
+        let attachment = |file: ListedFile| Attachment {
             name: file.name,
             bytes: file.bytes,
             sha256: hex::encode(file.sha256),
-        });
+        };
         Ok(Self {
             subject: summary.subject,
             message_id: summary.message_id,
-            attachments: Some(attachments.collect()),
+            attachments: summary.attachments.map(|files| files.into_iter().map(attachment).collect()),
         })
     }
 
     pub(super) fn rows(&self) -> Vec<(&'static str, String)> {
-        let Some(attachments) = &self.attachments else {
+        if matches!(self, Self { subject: None, message_id: None, attachments: None }) {
             let reason = "NOT LISTED: not a mail, or too many parts. Save it with --output";
             return vec![("Mail", reason.to_owned())];
-        };
+        }
         let quoted =
             |text: &Option<String>, placeholder: &str| text.as_deref().map_or(placeholder.to_owned(), quote);
         let mut rows = vec![
             ("Subject", quoted(&self.subject, "none, or more than one")),
             ("Message-ID", quoted(&self.message_id, "none")),
         ];
+        let Some(attachments) = &self.attachments else {
+            rows.push(("Attachments", "NOT LISTED: too many parts. Save the mail with --output".to_owned()));
+            return rows;
+        };
         for Attachment { name, bytes, sha256 } in attachments {
             rows.push(("Attachment", format!("{}, {bytes} bytes", quoted(name, "without a name"))));
             rows.push(("", format!("SHA-256 {sha256}")));
