@@ -34,14 +34,15 @@ impl Parameters {
         Self { value: String::from_utf8_lossy(value).to_ascii_lowercase(), parameters }
     }
 
-    /// A parameter as text. `hint` is the likely charset of raw 8-bit text.
+    /// A parameter as text, unless it is blank. `hint` is the likely charset of raw 8-bit text.
     pub fn text(&self, name: &str, hint: Option<&str>) -> Option<String> {
         let text = match self.raw_value_and_charset(name)? {
             (bytes, Some(charset_label)) => charset::decode(&bytes, Some(&charset_label)),
             // Encoded words are not allowed here, but most clients write them.
             (bytes, None) => encoded_words::decode(&bytes, hint),
         };
-        Some(text).filter(|text| !text.is_empty())
+        let is_blank = |char: char| char.is_whitespace() || char.is_control() || char == '\u{feff}';
+        Some(text).filter(|text| !text.chars().all(is_blank))
     }
 
     /// A parameter that is a single token, in lower case.

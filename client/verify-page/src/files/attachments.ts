@@ -141,8 +141,9 @@ class LetterReader {
     const { boundaries, parentType, index, isOtherAlternative } = position;
     const [type, disposition] = [field(entity, "content-type"), field(entity, "content-disposition")];
     const encoding = token(field(entity, "content-transfer-encoding"));
-    const encodedName = [parameter(disposition, "filename"), parameter(type, "name")].find(Boolean);
-    const name = encodedName && decodeWords(encodedName);
+    const names = [parameter(disposition, "filename"), parameter(type, "name")];
+    // As on the recipient's page, a blank name is none.
+    const name = names.map((encoded) => decodeWords(encoded ?? "")).find((text) => /[^\s\p{Cc}]/u.test(text));
     const decoded = decodeTransfer(entity);
     const isInline = token(disposition) !== "attachment";
     const isText = isInline && /^text\/(plain|html)$/.test(mediaType);
