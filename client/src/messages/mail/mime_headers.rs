@@ -123,7 +123,9 @@ fn part(
     has_header: bool,
 ) -> Part {
     let media_type = content_type.media_type().unwrap_or(default_type);
-    let names = [disposition.text("filename", None), content_type.text("name", None)];
+    // Only a name's ASCII ending decides anything, so its charset is not worth detecting for each part.
+    let charset_hint = Some("windows-1252");
+    let names = [disposition.text("filename", charset_hint), content_type.text("name", charset_hint)];
     let ends_in = |extension: &str| {
         names.iter().flatten().any(|name| name.trim_end().to_ascii_lowercase().ends_with(extension))
     };
@@ -161,4 +163,20 @@ pub(super) fn begins_mail(text: &[u8]) -> bool {
         && header.iter().any(|line| {
             MIME_FIELDS.iter().any(|field_name| name(line).eq_ignore_ascii_case(field_name.as_bytes()))
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_raw_name_keeps_its_extension_without_charset_detection() {
+        // "Договор аренды" in Windows-1251.
+        let field = b"a/b; name=\xc4\xee\xe3\xee\xe2\xee\xf0 \xe0\xf0\xe5\xed\xe4\xfb";
+        let content_type = Parameters::parse(&[field.as_slice(), EXTENSION.as_bytes()].concat());
+        let empty = Parameters::parse(b"");
+        let found = part(&content_type, &empty, &empty, "text/plain", true);
+        assert!(found.has_sealed_extension);
+        assert_eq!(found.name, Some(format!("Äîãîâîð àðåíäû{EXTENSION}")));
+    }
 }
