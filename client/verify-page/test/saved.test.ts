@@ -45,7 +45,7 @@ function savedTexts(bytes: Buffer): [string, Buffer][] {
 }
 
 /** The page reads these forms too, and the command asks to save them again. */
-const PAGE_ONLY_FORMS = ["CR", "UTF-16 without BOM"];
+const PAGE_ONLY_FORMS = ["CR", "UTF-16 without BOM", "dashes"];
 
 test("finds a trust file however it was saved", () => {
   const lines = TRUST.toString().replaceAll("\n", "<br>\r\n").replace(" ", "&nbsp;");
