@@ -191,24 +191,46 @@ pub fn text(bytes: &[u8]) -> String {
     UTF_8.decode(bytes).0.replace("\r\n", "\n")
 }
 
-/// Like [`text`], but fails if that would change a setting. A comment after `#` may have any bytes.
+/// Like [`text`], but fails if that would change a setting. A comment in TOML's syntax may have any bytes.
 pub fn checked_text(bytes: &[u8]) -> Result<String, Error> {
     let (text, _, has_invalid_bytes) = UTF_8.decode(bytes);
     let text = text.replace("\r\n", "\n");
-    let is_damaged = |line: &str| {
-        let comment =
-            line.split_once('#').filter(|(before, _)| before.matches(['"', '\'']).count().is_multiple_of(2));
-        has_invalid_bytes && comment.map_or(line, |(before, _)| before).contains(char::REPLACEMENT_CHARACTER)
-    };
     if text.contains('\0') {
         Err(Error::UnmarkedUtf16)
     } else if text.lines().any(|line| line.contains('\r')) {
         Err(Error::BareCr)
-    } else if let Some(index) = text.lines().position(is_damaged) {
+    } else if let Some(index) = has_invalid_bytes.then(|| first_damaged_line(&text)).flatten() {
         Err(Error::NotUtf8 { line: index + 1 })
     } else {
         Ok(text)
     }
+}
+
+/// The index of the first line with U+FFFD outside a comment. A `#` within quotes starts none.
+fn first_damaged_line(text: &str) -> Option<usize> {
+    const QUOTES: [&str; 4] = ["\"\"\"", "'''", "\"", "'"];
+    let mut open_quote: Option<&str> = None;
+    for (index, mut rest) in text.lines().enumerate() {
+        while let Some(next) = rest.chars().next() {
+            let mut length = next.len_utf8();
+            let is_escape = rest.starts_with("\\\"") || rest.starts_with("\\\\");
+            match open_quote {
+                _ if next == char::REPLACEMENT_CHARACTER => return Some(index),
+                None if next == '#' => break,
+                None => {
+                    open_quote = QUOTES.into_iter().find(|quote| rest.starts_with(*quote));
+                    length = open_quote.map_or(length, str::len);
+                }
+                Some(quote) if is_escape && quote.starts_with('"') => length = 2,
+                Some(quote) if rest.starts_with(quote) => (open_quote, length) = (None, quote.len()),
+                Some(_) => {}
+            }
+            rest = rest.get(length..).unwrap_or_default();
+        }
+        // Only triple quotes span lines.
+        open_quote = open_quote.filter(|quote| quote.len() > 1);
+    }
+    None
 }
 
 /// Decodes a secret, and leaves no copy of it in memory. Keys are encrypted with what this returns for a passphrase
@@ -308,6 +330,27 @@ mod tests {
         for unmarked in [utf16(&card, u16::to_le_bytes), utf16(&card, u16::to_be_bytes)] {
             assert_eq!(checked_text(&unmarked), Err(Error::UnmarkedUtf16));
             assert_eq!(decode(CARD, &text(&unmarked)), Err(Error::UnmarkedUtf16));
+        }
+    }
+
+    #[test]
+    fn only_a_hash_outside_quotes_starts_a_comment() {
+        let cases: [(&[u8], Option<usize>); 7] = [
+            (b"color = \"#0f6b5c\" # f\xFCr", None),
+            (b"name = \"Anna's\" # f\xFCr", None),
+            (b"path = 'C:\\' # f\xFCr", None),
+            (b"text = '''\nAnna's\n''' # f\xFCr", None),
+            (b"name = \"Anna's #1 B\xFCcher\"", Some(1)),
+            (b"name = \"a\\\" #1 B\xFCcher\"", Some(1)),
+            (b"text = '''\n#1 B\xFCcher\n'''", Some(2)),
+        ];
+        for (saved, line) in cases {
+            assert_eq!(
+                checked_text(saved).err(),
+                line.map(|line| Error::NotUtf8 { line }),
+                "{}",
+                text(saved)
+            );
         }
     }
 

@@ -304,6 +304,11 @@ fn read_directory(directory: &Path) -> anyhow::Result<BTreeMap<String, String>> 
         ensure!(path.metadata()?.len() <= MAX_FILE_BYTES, "{name} has more than {MAX_FILE_BYTES} bytes");
         let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;
         let text = armor::checked_text(&bytes).with_context(|| name.clone())?;
+        // Unlike in TOML, a `#` starts a comment only at the start of a line.
+        let is_damaged = |line: &str| !line.starts_with('#') && line.contains(char::REPLACEMENT_CHARACTER);
+        if let Some(index) = text.lines().position(is_damaged).filter(|_| str::from_utf8(&bytes).is_err()) {
+            bail!("{name}: {}", armor::Error::NotUtf8 { line: index + 1 });
+        }
         files.insert(code.replace('_', "-"), text);
     }
     Ok(files)

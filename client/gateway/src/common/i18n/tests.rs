@@ -97,11 +97,18 @@ fn a_deleted_text_in_a_provider_file_is_only_reported() {
 }
 
 #[test]
+fn a_comment_in_a_provider_file_may_have_any_bytes() {
+    let catalog = open(&[("de.ftl", b"# f\xfcr\nlook-title = #1")]).unwrap();
+    assert_eq!(catalog.get("de").get("look-title"), "#1");
+}
+
+#[test]
 fn mistakes_in_provider_files_are_named() {
     for (name, text, expected) in [
         ("de.ftl", &b"look-title = a\nlook-late = { $"[..], "de.ftl: line 2"),
         ("de.ftl", b"invitation-subject = { $from }", "$from; its variables are: $sender"),
         ("de.ftl", b"look-title = f\xfcr", "not UTF-8"),
+        ("de.ftl", b"# f\xfcr\nlook-title = #1 f\xfcr", "de.ftl: line 2 is not UTF-8"),
         ("my texts.ftl", b"look-title = a", "not a language code"),
     ] {
         let error = open(&[(name, text)]).err().unwrap();
