@@ -94,8 +94,11 @@ fn send_all(
             Notification::Ready => send(&[NotifyState::Ready]),
             Notification::Status(status) if status == last_status => continue,
             Notification::Status(status) => {
-                last_status = status;
-                send(&[NotifyState::Status(&last_status)])
+                let result = send(&[NotifyState::Status(&status)]);
+                if result.is_ok() {
+                    last_status = status;
+                }
+                result
             }
             Notification::Stopping => {
                 is_stopping = true;
@@ -114,6 +117,22 @@ fn send_all(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_status_is_sent_again_until_that_succeeds() {
+        let (sender, queue) = mpsc::channel();
+        let notifier = SystemdNotifier(Some(sender));
+        for _ in 0..3 {
+            notifier.status("ready; leader n1");
+        }
+        drop(notifier);
+        let mut attempts = 0;
+        send_all(queue, |_| {
+            attempts += 1;
+            if attempts == 1 { Err(std::io::Error::other("no socket")) } else { Ok(()) }
+        });
+        assert_eq!(attempts, 2);
+    }
 
     #[test]
     fn a_status_is_sent_if_it_has_changed_until_the_server_stops() {
