@@ -1,5 +1,9 @@
 //! The Rust SDK of Fairpost: seals, opens and withdraws certified mail, and verifies proofs.
 //!
+//! With certified mail, the recipient can read a mail if and only if the sender can prove that it was delivered. The
+//! trusted third party is a Byzantine-fault-tolerant cluster of servers. This library is its client, for senders,
+//! recipients and verifiers of proofs.
+//!
 //! ```no_run
 //! use std::{env, io, path::Path};
 //!
@@ -26,19 +30,22 @@
 //! }
 //! ```
 //!
-//! `fairpost dev -- cargo run` runs this against a local cluster. The [opening](content_proof) can be made only while
-//! sealing, and must not reach the recipient.
+//! The example needs the crates `anyhow` and `tokio`. `fairpost dev -- cargo run` starts a local cluster, sets the
+//! three variables, and runs it.
 //!
-//! With certified mail, the recipient can read a mail if and only if the sender can prove that it was delivered. The
-//! trusted third party is a Byzantine-fault-tolerant cluster of servers. This library is its client, for senders,
-//! recipients and verifiers of proofs.
+//! It plays both parties: a real sender gets the card from the recipient. Sealing to a card means CMP2, and sealing to
+//! a bare address CMP1. [`Client::open`] signs the recipient's receipt, and only then decrypts. The
+//! [opening](content_proof) can be made only while sealing, and must not reach the recipient.
 //!
 //! # Terms
 //!
 //! | term | meaning |
 //! |---|---|
+//! | identity | a user's address, private keys and certificate, in one secret file |
+//! | trust file | the cluster's servers, public keys and CAs, against which everything is verified |
 //! | exchange | the protocol run for one mail and one recipient |
 //! | verdict | its final outcome: released, withdrawn, refused or expired |
+//! | proof | the cluster's signed evidence of a verdict, which anybody with the trust file can verify offline |
 //! | token | the cluster's threshold signature on a verdict; that for "released" decrypts the mail |
 //! | terms | what both parties sign, including their addresses, the deadline and a salted hash of the mail |
 //! | to seal | to encrypt a mail to that future token, and sign its terms |
@@ -82,7 +89,7 @@
 //! |---|---|
 //! | `pdf` | [`delivery_certificate`] and [`pades`]; links OpenSSL 3 |
 //! | `pkcs11` | keys in an HSM, for [`pades`] and [`ca`] |
-//! | `cli` | together with the other two, the command `fairpost` |
+//! | `cli` | the command `fairpost`, which also needs `pdf` and `pkcs11`; applications can leave it out |
 //!
 //! # Relies on
 //!

@@ -87,7 +87,6 @@ pub use fairpost_proto::mail_sealing::MalformedContent;
 pub(crate) use membership_refresh::MAX_VIEW_AGE;
 pub use rejection_reason::Reason;
 #[doc(hidden)]
-#[doc(hidden)]
 pub use retrying_call::retry_delay;
 pub use revocation::CertificateRevocation;
 pub use watch::{Event, Watch};
@@ -236,7 +235,10 @@ impl Client {
     }
 
     /// Accepts the mail as its recipient: signs the receipt, submits it, and decrypts the mail if it is released. An
-    /// existing verdict is a result, not an error. Decrypting a large mail blocks the calling task.
+    /// existing verdict is a result, not an error.
+    ///
+    /// Decrypting blocks the calling task. For a large mail, run this call with Tokio's `Handle::block_on` inside
+    /// `spawn_blocking`.
     ///
     /// **When dropped:** the receipt may have been submitted, and the mail be released. Nothing of the mail has been
     /// returned; call again to get it.

@@ -8,19 +8,13 @@
 //! certifies the sender, and the terms are within the rules. [`SealedMail::lock_for`] opens, in CMP2, the reader's own
 //! copy of the lock. A receipt is signed only after all three.
 //!
-//! Every operation except opening needs only the sealed part's **header**: the container's header with the NRO, and the
-//! age file's header with the lock. It is a few kilobytes, however long the mail. [`SealedMail::read_header`] reads
-//! only that, even if the mail is truncated after it, and [`SealedMail::header`] returns its bytes for saving. They are
-//! a prefix of the sealed part, ending where the content begins, so there is no second format: any reader of a sealed
-//! mail's header accepts them.
+//! The header is the container's header with the NRO, and the age file's header with the lock. It is a prefix of the
+//! sealed part, so there is no second format: any reader of a sealed mail's header accepts it.
 //!
 //! # Guarantees
 //!
 //! What was checked is what is opened: the sealed part is kept in an unlinked file of this process from the first check
 //! on ([`Spool`]), until the mail is dropped or releases it ([`SealedMail::without_part`]).
-//!
-//! The NRO is signed, and is checked however little was read. The lock is covered only by the body's digest. If only
-//! the header was read, a tampered lock yields a proof that does not show the content, but does no other harm.
 
 mod age_encryption_header;
 
@@ -84,6 +78,17 @@ pub enum Error {
 }
 
 /// A sealed mail that is internally consistent. [`SealedMail::check`] verifies its sender.
+///
+/// # The header
+///
+/// Every operation except opening needs only the mail's **header**: the start of its sealed part (the encrypted
+/// attachment), with the terms that the sender signed (the NRO) and the encrypted file key (the lock). It is a few
+/// kilobytes, however long the mail. [`SealedMail::read_header`] reads only that, even if the mail is truncated after
+/// it, and [`SealedMail::header`] returns its bytes for saving.
+///
+/// The sender's signature is checked however little was read. But only [`SealedMail::read`] checks that the lock and
+/// the content are those that the sender signed. If only the header was read, a tampered lock yields a proof that does
+/// not show the content, but does no other harm.
 #[derive(Debug)]
 pub struct SealedMail {
     sealed_part: Option<Spool>,

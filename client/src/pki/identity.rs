@@ -17,7 +17,7 @@
 //! - A certificate in it is for its key and its address ([`Identity::install`], [`Identity::load`]; test
 //!   `a_certificate_for_another_key_or_address_is_rejected`).
 //! - A certificate whose signature does not verify under its issuer's never replaces another one
-//!   (`Identity::certify`; tests in `tests/promises/identity.rs`).
+//!   ([`Identity::install`]; tests in `tests/promises/identity.rs`).
 
 mod install_certificate;
 mod parse;
