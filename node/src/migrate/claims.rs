@@ -129,7 +129,7 @@ fn kept_mails(
             .ok()
     };
     let boundary = Boundary::find(&signed_config, history.data_directory(), history).time;
-    let claims = paths.iter().filter_map(open).map(|claims| (claims.unknown_until, claims)).collect();
+    let claims = paths.iter().filter_map(open).map(|claims| (claims.records_complete_after, claims)).collect();
     Ok(KeptMails::from_claims(claims, previous_view.quorum().q(), boundary))
 }
 
@@ -148,9 +148,9 @@ async fn store(
         verdict_count.is_some()
             && history.has_final_record(exchange, number.saturating_sub(1), true).unwrap_or(false)
     };
-    let unknown_until = kept_mails.unknown_until;
+    let records_complete_after = kept_mails.records_complete_after;
     let blocked_state =
-        PreviousEpochMailState { forbids_verdict: true, ..PreviousEpochMailState::blank(unknown_until) };
+        PreviousEpochMailState { stays_with_earlier_epoch: true, ..PreviousEpochMailState::blank(records_complete_after) };
     let (mut ops, mut blocked) = (WriteOps::new(), 0);
     for exchange in claims_file::merge(&kept_mails.claims, kept_mails.min_claimants) {
         let exchange = exchange.map_err(|error| store::Error::io(&epoch.config.data, &error))?;
@@ -163,7 +163,7 @@ async fn store(
             writer.write(std::mem::take(&mut ops), Durability::Synced).await?;
         }
     }
-    previous_epoch::put_completion(&mut ops, (unknown_until, verdict_count.unwrap_or_default()));
+    previous_epoch::put_completion(&mut ops, (records_complete_after, verdict_count.unwrap_or_default()));
     writer.write(ops, Durability::Synced).await?;
     Ok(blocked)
 }

@@ -19,7 +19,7 @@ const IDS_PER_READ: u64 = 2048;
 pub(super) struct ClaimsFile {
     file: File,
     /// The claims cover only exchanges that were created after this time.
-    pub(super) unknown_until: Timestamp,
+    pub(super) records_complete_after: Timestamp,
     count: u64,
 }
 
@@ -32,10 +32,10 @@ impl ClaimsFile {
         let count =
             (size / RECORD_BYTES).checked_sub(2).filter(|_| size % RECORD_BYTES == 0).ok_or_else(damaged)?;
         let (header, checksum) = (read_records(&file, 0, 1)?, read_records(&file, count + 1, 1)?);
-        let unknown_until = header.strip_prefix(TAG).and_then(|millis| millis.try_into().ok());
-        let unknown_until =
-            unknown_until.map(u64::from_be_bytes).and_then(Timestamp::from_millis).ok_or_else(damaged)?;
-        let claims = Self { file, unknown_until, count };
+        let records_complete_after = header.strip_prefix(TAG).and_then(|millis| millis.try_into().ok());
+        let records_complete_after =
+            records_complete_after.map(u64::from_be_bytes).and_then(Timestamp::from_millis).ok_or_else(damaged)?;
+        let claims = Self { file, records_complete_after, count };
         let (mut digest, mut previous_id) = (Sha256::new_with_prefix(header), None);
         for exchange in claims.exchanges() {
             let exchange = exchange?;
@@ -96,8 +96,8 @@ mod tests {
         ExchangeId::new(Sha256::digest(number.to_be_bytes()).into())
     }
 
-    fn encode(unknown_until: Timestamp, exchanges: impl IntoIterator<Item = ExchangeId>) -> Vec<u8> {
-        let mut bytes = [&TAG[..], &unknown_until.millis().to_be_bytes()].concat();
+    fn encode(records_complete_after: Timestamp, exchanges: impl IntoIterator<Item = ExchangeId>) -> Vec<u8> {
+        let mut bytes = [&TAG[..], &records_complete_after.millis().to_be_bytes()].concat();
         bytes.extend(exchanges.into_iter().flat_map(|exchange| *exchange.as_bytes()));
         let digest = Sha256::digest(&bytes);
         [bytes, digest.to_vec()].concat()
@@ -113,7 +113,7 @@ mod tests {
     fn damaged_claims_are_refused() {
         let ascending = BTreeSet::from([1, 2, 3].map(id));
         let bytes = encode(after(1), ascending.clone());
-        assert_eq!(read(&bytes).unwrap().unknown_until, after(1));
+        assert_eq!(read(&bytes).unwrap().records_complete_after, after(1));
         for position in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[position] ^= 1;
@@ -127,28 +127,28 @@ mod tests {
         // Member `i` claims the exchanges whose number has bit `i` set, which takes several reads.
         let is_claimed = |member: usize, number: u16| number & (1 << member) != 0;
         let combine = |times: &[u64]| {
-            let claims_of = |(member, unknown_until): (usize, &u64)| {
+            let claims_of = |(member, records_complete_after): (usize, &u64)| {
                 let ids: BTreeSet<_> =
                     (0..5000).filter(|number| is_claimed(member, *number)).map(id).collect();
-                (after(*unknown_until), read(&encode(after(*unknown_until), ids)).unwrap())
+                (after(*records_complete_after), read(&encode(after(*records_complete_after), ids)).unwrap())
             };
             KeptMails::from_claims(times.iter().enumerate().map(claims_of).collect(), 3, after(20))
         };
-        for (times, unknown_until) in
+        for (times, records_complete_after) in
             [(&[0, 0, 0, 0][..], 0), (&[0, 0, 0], 0), (&[0, 0, 9, 0], 0), (&[0, 5, 9, 0], 5)]
         {
             let kept = combine(times).unwrap();
             let leaving = |number| {
                 (0..times.len())
-                    .filter(|member| times[*member] <= unknown_until && !is_claimed(*member, number))
+                    .filter(|member| times[*member] <= records_complete_after && !is_claimed(*member, number))
                     .count()
             };
             let expected: BTreeSet<_> = (0..5000).filter(|number| leaving(*number) < 3).map(id).collect();
             assert!(merge(&kept.claims, kept.min_claimants).map(Result::unwrap).eq(expected), "{times:?}");
-            assert_eq!(kept.unknown_until, after(unknown_until));
+            assert_eq!(kept.records_complete_after, after(records_complete_after));
         }
         assert_eq!(
-            combine(&[0, 0, 99]).unwrap().unknown_until,
+            combine(&[0, 0, 99]).unwrap().records_complete_after,
             after(20),
             "no member blocks mails after the boundary"
         );

@@ -188,7 +188,7 @@ impl SigningHandle {
 impl SigningHandle {
     /// This server's signature share for a decided exchange, subject to the safety rules.
     pub fn share(&self, outcome: &RecordedMailOutcome) -> Result<(Verdict, SignatureShare), Error> {
-        self.sign(self.0.engine(|engine| engine.release_logged_share(outcome))?)
+        self.sign(self.0.engine(|engine| engine.permit_share_for_log_round(outcome))?)
     }
 
     /// This server's signature share for an exchange, subject to the safety rules. Uses the local log's certificate, or

@@ -523,7 +523,7 @@ impl Store {
         let log_root =
             if has_log_root { Some(Digest::new(reader.bytes32("the log's Merkle root")?)) } else { None };
         reader.finish()?;
-        Ok(leaves.and_then(|leaves| StoredBallot::of(block, number, leaves, ballot, log_root)))
+        Ok(leaves.and_then(|leaves| StoredBallot::if_matches_block(block, number, leaves, ballot, log_root)))
     }
 
     /// `None` if no ballot was chosen for this sequence, for any block; otherwise whether the ballot has a leaf.

@@ -17,7 +17,7 @@
 //! | [`keys`] | that a member's keys sign nothing else |
 
 /// Whether a test of the simulation has disabled one of these rules for this member. Always `false` in the product.
-macro_rules! is_disabled {
+macro_rules! is_rule_disabled_in_test {
     ($storage:expr, $($rule:ident)|+) => {{
         #[cfg(test)]
         let is_disabled = $($storage.is_disabled(crate::simulation::disabled_rules::DisabledSafetyRule::$rule))||+;

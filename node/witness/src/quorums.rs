@@ -24,8 +24,8 @@ pub enum ListSource {
 pub struct ImportedLists {
     previous_quorum: Quorum,
     current_quorum: Quorum,
-    unknown_until_by_old_member: BTreeMap<usize, Timestamp>,
-    unknown_until_by_peer: BTreeMap<usize, Timestamp>,
+    records_complete_after_by_old_member: BTreeMap<usize, Timestamp>,
+    records_complete_after_by_peer: BTreeMap<usize, Timestamp>,
 }
 
 impl ImportedLists {
@@ -33,38 +33,38 @@ impl ImportedLists {
         Self {
             previous_quorum: previous_view.quorum(),
             current_quorum: current_view.quorum(),
-            unknown_until_by_old_member: BTreeMap::new(),
-            unknown_until_by_peer: BTreeMap::new(),
+            records_complete_after_by_old_member: BTreeMap::new(),
+            records_complete_after_by_peer: BTreeMap::new(),
         }
     }
 
-    /// Counts a member's list, which covers the exchanges created after `unknown_until`. Once enough lists complete the
-    /// import, returns the creation time after which the import covers all exchanges.
+    /// Counts a member's list, which covers the exchanges created after `records_complete_after`. Once enough lists
+    /// complete the import, returns the creation time after which the import covers all exchanges.
     ///
     /// An exchange with a [blank](crate::epoch::import::ImportedMailState::is_blank) state is not stored, so that time
-    /// stands for its own. It is therefore no earlier than `blank_unknown_until`, the latest `unknown_until` of such a
-    /// state.
+    /// stands for its own. It is therefore no earlier than `blank_records_complete_after`, the latest
+    /// `records_complete_after` of such a state.
     pub fn add(
         &mut self,
-        lister: ListSource,
-        unknown_until: Timestamp,
-        blank_unknown_until: Timestamp,
+        source: ListSource,
+        records_complete_after: Timestamp,
+        blank_records_complete_after: Timestamp,
     ) -> Option<Timestamp> {
-        Some(self.merge(lister, unknown_until)?.max(blank_unknown_until))
+        Some(self.merge(source, records_complete_after)?.max(blank_records_complete_after))
     }
 
-    fn merge(&mut self, lister: ListSource, unknown_until: Timestamp) -> Option<Timestamp> {
-        match lister {
+    fn merge(&mut self, source: ListSource, records_complete_after: Timestamp) -> Option<Timestamp> {
+        match source {
             ListSource::OldMember(member) => {
-                self.unknown_until_by_old_member.insert(member, unknown_until);
-                let times = self.unknown_until_by_old_member.values().copied().collect();
-                (self.unknown_until_by_old_member.len() >= self.previous_quorum.q())
-                    .then(|| merge_mail_states::unknown_until(times, self.previous_quorum.f()))
+                self.records_complete_after_by_old_member.insert(member, records_complete_after);
+                let times = self.records_complete_after_by_old_member.values().copied().collect();
+                (self.records_complete_after_by_old_member.len() >= self.previous_quorum.q())
+                    .then(|| merge_mail_states::records_complete_after(times, self.previous_quorum.f()))
             }
             ListSource::Peer(member) => {
-                self.unknown_until_by_peer.insert(member, unknown_until);
+                self.records_complete_after_by_peer.insert(member, records_complete_after);
                 merge_mail_states::agreed(
-                    &self.unknown_until_by_peer.values().copied().collect::<Vec<_>>(),
+                    &self.records_complete_after_by_peer.values().copied().collect::<Vec<_>>(),
                     self.current_quorum.f(),
                 )
             }

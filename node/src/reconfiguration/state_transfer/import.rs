@@ -58,7 +58,7 @@ pub struct StateImporter {
     pub(super) history: history_replication::HistoryReplicator,
     /// Set when the import is complete: the value of [`Self::complete_since`], and how many verdicts the history had.
     pub(super) completion: OnceLock<(Timestamp, u64)>,
-    /// The exchanges without any inherited state, each with its [`PreviousEpochMailState::unknown_until`].
+    /// The exchanges without any inherited state, each with its [`PreviousEpochMailState::records_complete_after`].
     blank_exchanges: Mutex<LruCache<ExchangeId, Timestamp>>,
     /// The latest of those times, including the evicted ones.
     pub(super) latest_blank_since: Mutex<Timestamp>,
@@ -114,8 +114,8 @@ impl StateImporter {
     /// The creation time after which this member knows every mail's past, once the import is complete. Completeness
     /// relies on the history, so this is `None` while the history has fewer verdicts than it had at completion.
     pub fn complete_since(&self) -> Option<Timestamp> {
-        let (unknown_until, verdict_count) = *self.completion.get()?;
-        (self.history.verdicts_before(self.epoch())? >= verdict_count).then_some(unknown_until)
+        let (records_complete_after, verdict_count) = *self.completion.get()?;
+        (self.history.verdicts_before(self.epoch())? >= verdict_count).then_some(records_complete_after)
     }
 
     /// The inherited state of an exchange that has no token in the history, or `None` if the old members must be asked.
@@ -144,7 +144,7 @@ impl StateImporter {
         let ImportedMailState::Undecided { inherited: state, evidence, receipt } = merged_closings else {
             return Ok(());
         };
-        let PreviousEpochMailState { unknown_until: complete_since, forbids_verdict, certificate, .. } =
+        let PreviousEpochMailState { records_complete_after: complete_since, stays_with_earlier_epoch, certificate, .. } =
             &state;
         if has_nothing_to_store {
             let mut latest_blank_since = self.latest_blank_since.lock();
@@ -153,7 +153,7 @@ impl StateImporter {
             return Ok(());
         }
         let verdict = certificate.as_ref().map(|certificate| certificate.leaf().verdict);
-        info!(%exchange, ?verdict, is_blocked = forbids_verdict, "importing a pending mail from the previous \
+        info!(%exchange, ?verdict, is_blocked = stays_with_earlier_epoch, "importing a pending mail from the previous \
                 cluster configuration");
         Ok(self.store.inherit(&exchange, &state, &evidence, receipt).await?)
     }

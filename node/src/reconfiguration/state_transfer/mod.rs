@@ -80,8 +80,8 @@ fn to_wire(closing: Closing) -> GetClosingResponse {
         evidence,
         receipt_millis,
         voted_round,
-        forbids_verdict,
-        unknown_until_millis: since_millis,
+        stays_with_earlier_epoch,
+        records_complete_after_millis: since_millis,
     } = closing;
     GetClosingResponse {
         record,
@@ -89,7 +89,7 @@ fn to_wire(closing: Closing) -> GetClosingResponse {
         evidence,
         receipt_millis,
         voted_round,
-        is_blocked: forbids_verdict,
+        is_blocked: stays_with_earlier_epoch,
         since_millis,
     }
 }
@@ -104,7 +104,7 @@ fn from_wire(response: GetClosingResponse) -> Closing {
         mut evidence,
         receipt_millis,
         voted_round,
-        is_blocked: forbids_verdict,
+        is_blocked: stays_with_earlier_epoch,
         since_millis,
     } = response;
     evidence.truncate(MAX_CLOSING_EVIDENCE);
@@ -115,7 +115,7 @@ fn from_wire(response: GetClosingResponse) -> Closing {
         evidence,
         receipt_millis,
         voted_round,
-        forbids_verdict,
-        unknown_until_millis: since_millis,
+        stays_with_earlier_epoch,
+        records_complete_after_millis: since_millis,
     }
 }

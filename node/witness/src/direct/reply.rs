@@ -64,7 +64,7 @@ impl<F: DirectStorage> SigningEngine<F> {
             }
             // The epoch may have got its end since the vote was chosen, from a start that has missed the unsynced vote.
             let is_in_bounds = stored_state.decides_mail(nro)
-                || is_disabled!(storage, BoundsAfterSync | DirectBounds | DirectFreeze);
+                || is_rule_disabled_in_test!(storage, BoundsAfterSync | DirectBounds | DirectFreeze);
             if self.may_sign()
                 && is_in_bounds
                 && let Some((round, vote)) = stored_state.own_direct_vote(exchange)?
@@ -190,7 +190,7 @@ impl<F: DirectStorage> SignedMessageRebuilder<F> {
             .zip(storage.direct_vote_number(exchange, round)?);
         Ok(stored_vote.map(|(leaf_hash, number)| {
             let mut vote = rules::vote(&self.member.view, leaf_hash, number);
-            if is_disabled!(storage, EmptyLog) {
+            if is_rule_disabled_in_test!(storage, EmptyLog) {
                 vote.log_root = leaf_hash;
             }
             (round, self.member.identity.sign_permitted(Permit::new(vote)))

@@ -44,12 +44,12 @@ pub(super) struct Step {
 }
 
 impl<F: DirectStorage> SigningEngine<F> {
-    /// Takes one step for each call. A member whose clock may be wrong (`has_clock_alarm`) gives no statement.
+    /// Decides what this member signs next for each request. With `has_clock_alarm`, it signs no statement.
     ///
     /// # Errors
     ///
     /// If another write is outstanding, since a statement must report every certificate on which a share can be given.
-    /// A second call for one mail fails alone, for the same reason.
+    /// If two requests concern one mail, only the second fails, for the same reason.
     pub fn advance(
         &mut self,
         calls: Vec<VerifiedCall>,
@@ -80,7 +80,7 @@ impl<F: DirectStorage> SigningEngine<F> {
             steps.push(step);
         }
         self.is_writing = true;
-        self.has_unsynced_ballots = !is_disabled!(self.stored_state.storage(), DirectFreeze);
+        self.has_unsynced_ballots = !is_rule_disabled_in_test!(self.stored_state.storage(), DirectFreeze);
         Ok(DirectBatch { steps, signature_counter: number })
     }
 
@@ -88,7 +88,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         let write = DirectWrite::new(call.exchange);
         let mut step = Step { call, write, status: MemberStatus::NotReady, remaining_time: None };
         for (signer, number, bytes) in std::mem::take(&mut step.call.signatures) {
-            if !is_disabled!(self.stored_state.storage(), DirectSignatures) {
+            if !is_rule_disabled_in_test!(self.stored_state.storage(), DirectSignatures) {
                 self.record_signature(signer, number, &bytes)?;
             }
         }
@@ -109,7 +109,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         let (Some(nro), Some((created, expires))) = (step.call.nro(), step.call.dates) else {
             return Ok(step);
         };
-        if !self.stored_state.decides_mail(nro) && !is_disabled!(self.stored_state.storage(), DirectBounds) {
+        if !self.stored_state.decides_mail(nro) && !is_rule_disabled_in_test!(self.stored_state.storage(), DirectBounds) {
             return Ok(step);
         }
         let receipt = self.take_receipt(&mut step, expires)?;
@@ -204,7 +204,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         let no_arrival_times = MailFirstSeenTimes { entry: None, receipt: None };
         let token_verdict = self.stored_state.any_token(&leaf.exchange)?.map(|(verdict, _)| verdict);
         let token_verdict = token_verdict.or(call.token.map(|(verdict, _)| verdict));
-        if !(is_proposer || call.has_proposer_vote || is_disabled!(storage, Proposer))
+        if !(is_proposer || call.has_proposer_vote || is_rule_disabled_in_test!(storage, Proposer))
             || token_verdict.is_some_and(|verdict| verdict != leaf.verdict)
             || !self.accepts_leaf(proposal, expires)?
             || safety_rules::may_vote(
@@ -235,13 +235,13 @@ impl<F: DirectStorage> SigningEngine<F> {
     fn accepts_leaf(&self, proposal: &Proposal, expires: Timestamp) -> Result<bool, F::Error> {
         let (leaf, parameters) = (&proposal.leaf, self.stored_state.member.view.parameters());
         let is_postdated = safety_rules::check_not_postdated(leaf, self.now.clock, parameters.skew).is_err()
-            && !is_disabled!(self.stored_state.storage(), Postdating);
+            && !is_rule_disabled_in_test!(self.stored_state.storage(), Postdating);
         let is_revoked = self.stored_state.relies_on_revoked(&proposal.command())?
-            && !is_disabled!(self.stored_state.storage(), DirectRevocations);
+            && !is_rule_disabled_in_test!(self.stored_state.storage(), DirectRevocations);
         let is_provable = safety_rules::check_provable(leaf, expires, parameters.grace).is_ok()
-            || is_disabled!(self.stored_state.storage(), LeafTime);
+            || is_rule_disabled_in_test!(self.stored_state.storage(), LeafTime);
         let is_hasty_expiry =
-            proposal.is_hasty_expiry && !is_disabled!(self.stored_state.storage(), HastyExpiry);
+            proposal.is_hasty_expiry && !is_rule_disabled_in_test!(self.stored_state.storage(), HastyExpiry);
         Ok(is_provable && !is_hasty_expiry && (proposal.repeats_certificate || !is_postdated && !is_revoked))
     }
 
@@ -270,7 +270,7 @@ impl<F: DirectStorage> SigningEngine<F> {
         answers.retain(|command| {
             [Verdict::Withdrawn, Verdict::Refused].contains(&command.verdict)
                 && (check_evidence(view, &exchange, command, clock).is_some()
-                    || is_disabled!(stored_state.storage(), LapsedEvidence))
+                    || is_rule_disabled_in_test!(stored_state.storage(), LapsedEvidence))
         });
         let findings = (certificate.is_some(), receipt);
         let reasons = ReasonsToRetryVoting::of(view, expires, &answers, findings, clock);
@@ -295,14 +295,14 @@ impl<F: DirectStorage> SigningEngine<F> {
         let (call, now, quorum) = (&step.call, self.now.instant, self.stored_state.member.view.quorum());
         let promised = promised.filter(|round| is_direct(*round));
         let reached_by = |count| rules::reached_by(call.stated_rounds.iter().copied(), count);
-        let needed = if is_disabled!(self.stored_state.storage(), CatchingUp) { 1 } else { quorum.f() + 1 };
+        let needed = if is_rule_disabled_in_test!(self.stored_state.storage(), CatchingUp) { 1 } else { quorum.f() + 1 };
         let honest_round = reached_by(needed);
         // The timer runs from a quorum's statements. If it ran from this member's own, one that was started early would
         // stay a round ahead for ever.
         let certified_round = call.certificate.as_ref().map(|(certificate, _)| certificate.leaf().round);
         let quorum_round = reached_by(quorum.q()).max(certified_round.filter(|round| is_direct(*round)));
         let timed_round =
-            if is_disabled!(self.stored_state.storage(), QuorumTimer) { promised } else { quorum_round };
+            if is_rule_disabled_in_test!(self.stored_state.storage(), QuorumTimer) { promised } else { quorum_round };
         let Some(timers) = self.direct_timers.record_call(call.caller, call.exchange, now) else {
             return (promised.is_some(), honest_round);
         };

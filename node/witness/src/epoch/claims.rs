@@ -12,7 +12,7 @@ use fairpost_proto::ids::Timestamp;
 #[derive(Debug)]
 pub struct KeptMails<C> {
     /// All exchanges that were created up to this time.
-    pub unknown_until: Timestamp,
+    pub records_complete_after: Timestamp,
     /// And those that at least `min_claimants` of these members claim.
     pub claims: Vec<C>,
     pub min_claimants: usize,
@@ -22,13 +22,13 @@ impl<C> KeptMails<C> {
     /// Combines the old members' claims, each with the time after which it covers exchanges. `None` if there are fewer
     /// than `quorum`.
     pub fn from_claims(mut claims: Vec<(Timestamp, C)>, quorum: usize, boundary: Timestamp) -> Option<Self> {
-        claims.sort_by_key(|(unknown_until, _)| *unknown_until);
-        let (unknown_until, _) = *claims.get(quorum.checked_sub(1)?)?;
-        let covering = claims.into_iter().filter(|(other, _)| *other <= unknown_until);
+        claims.sort_by_key(|(records_complete_after, _)| *records_complete_after);
+        let (records_complete_after, _) = *claims.get(quorum.checked_sub(1)?)?;
+        let covering = claims.into_iter().filter(|(other, _)| *other <= records_complete_after);
         let claims: Vec<C> = covering.map(|(_, claims)| claims).collect();
         // A Byzantine member can report any time, which must not block the mails of later epochs.
         Some(Self {
-            unknown_until: unknown_until.min(boundary),
+            records_complete_after: records_complete_after.min(boundary),
             min_claimants: claims.len() + 1 - quorum,
             claims,
         })

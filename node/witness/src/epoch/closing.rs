@@ -29,8 +29,8 @@ pub struct Closing {
     pub receipt_millis: Option<u64>,
     /// This and the following fields are those of [`PreviousEpochMailState`].
     pub voted_round: u32,
-    pub forbids_verdict: bool,
-    pub unknown_until_millis: u64,
+    pub stays_with_earlier_epoch: bool,
+    pub records_complete_after_millis: u64,
 }
 
 impl<F: Storage> SigningEngine<F> {
@@ -110,8 +110,8 @@ impl<F: Storage> SigningEngine<F> {
                 .voted_round(exchange)?
                 .max(inherited_state.voted_round)
                 .map_or(0, VotingRound::get),
-            forbids_verdict: inherited_state.forbids_verdict,
-            unknown_until_millis: inherited_state.unknown_until.millis(),
+            stays_with_earlier_epoch: inherited_state.stays_with_earlier_epoch,
+            records_complete_after_millis: inherited_state.records_complete_after.millis(),
         }))
     }
 
@@ -171,9 +171,9 @@ impl<F: Storage> SigningEngine<F> {
             return Ok(None);
         }
         // Forbid a new verdict on the exchange, in case the requester rejects the record.
-        let forbids_verdict = !record.is_empty();
+        let stays_with_earlier_epoch = !record.is_empty();
         let Some(imported_state) = imported_state else {
-            return Ok(Some(Closing { record, forbids_verdict, ..Default::default() }));
+            return Ok(Some(Closing { record, stays_with_earlier_epoch, ..Default::default() }));
         };
         let evidence = self.stored_state.evidence(exchange)?.into_iter();
         Ok(Some(Closing {
@@ -189,8 +189,8 @@ impl<F: Storage> SigningEngine<F> {
                 .receipt(exchange)?
                 .map(|receipt| receipt.seen_at.millis()),
             voted_round: imported_state.voted_round.map_or(0, VotingRound::get),
-            forbids_verdict: forbids_verdict || imported_state.forbids_verdict,
-            unknown_until_millis: imported_state.unknown_until.millis(),
+            stays_with_earlier_epoch: stays_with_earlier_epoch || imported_state.stays_with_earlier_epoch,
+            records_complete_after_millis: imported_state.records_complete_after.millis(),
         }))
     }
 }
@@ -198,8 +198,8 @@ impl<F: Storage> SigningEngine<F> {
 /// Which epoch decides an exchange that was created before this one. An argument is `None` if it is unknown or
 /// unreadable. `has_token` tells whether the history has the exchange's token.
 ///
-/// A mail created up to `unknown_until` may have a verdict of which no record survives, so this epoch leaves it alone.
-/// The exception is a mail with a quorum certificate, whose honest voters did know its past.
+/// A mail created up to `records_complete_after` may have a verdict of which no record survives, so this epoch leaves
+/// it alone. The exception is a mail with a quorum certificate, whose honest voters did know its past.
 pub fn inherited_status(
     imported_state: Option<PreviousEpochMailState>,
     has_token: Option<bool>,
@@ -208,8 +208,8 @@ pub fn inherited_status(
     match (imported_state, has_token) {
         (_, Some(true)) => InheritedMailStatus::Earlier,
         (Some(imported_state), Some(false))
-            if imported_state.forbids_verdict
-                || created_at <= imported_state.unknown_until && imported_state.certificate.is_none() =>
+            if imported_state.stays_with_earlier_epoch
+                || created_at <= imported_state.records_complete_after && imported_state.certificate.is_none() =>
         {
             InheritedMailStatus::Earlier
         }

@@ -47,7 +47,7 @@ impl ImportedMailState {
     /// Whether there is nothing to store, so that the exchange is treated like any that nobody has listed.
     pub const fn is_blank(&self) -> bool {
         let Self::Undecided { inherited, receipt: None, .. } = self else { return false };
-        !inherited.forbids_verdict && inherited.voted_round.is_none() && inherited.certificate.is_none()
+        !inherited.stays_with_earlier_epoch && inherited.voted_round.is_none() && inherited.certificate.is_none()
     }
 }
 
@@ -118,8 +118,8 @@ impl ImportRules<'_> {
                 .as_ref()
                 .and_then(|certificate| Some((certificate.epoch()?, certificate.leaf().round))),
             receipt: closing.receipt_millis.and_then(Timestamp::from_millis),
-            forbids_verdict: closing.forbids_verdict,
-            unknown_until: Timestamp::from_millis(closing.unknown_until_millis).unwrap_or(Timestamp::MAX),
+            stays_with_earlier_epoch: closing.stays_with_earlier_epoch,
+            records_complete_after: Timestamp::from_millis(closing.records_complete_after_millis).unwrap_or(Timestamp::MAX),
         });
         let states: Vec<ReportedMailState> = states.collect();
         let max_faults = if *are_relayed { self.trust.view() } else { self.previous_view }.quorum().f();
@@ -153,14 +153,14 @@ impl ImportRules<'_> {
             .or(presumed_round)
             .and_then(VotingRound::new);
         let inherited = PreviousEpochMailState {
-            unknown_until: merged_state.unknown_until,
-            forbids_verdict: merged_state.forbids_verdict,
+            records_complete_after: merged_state.records_complete_after,
+            stays_with_earlier_epoch: merged_state.stays_with_earlier_epoch,
             voted_round,
             certificate,
         };
         let commands = certified_command.into_iter().chain(receipt.map(|(_, command)| command.clone()));
         Ok(ImportedMailState::Undecided {
-            evidence: commands.filter(|_| !inherited.forbids_verdict).collect(),
+            evidence: commands.filter(|_| !inherited.stays_with_earlier_epoch).collect(),
             inherited,
             receipt: receipt.map(|(seen_at, command)| ReceiptArrivalRecord {
                 seen_at,

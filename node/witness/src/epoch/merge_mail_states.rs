@@ -11,9 +11,9 @@ pub struct ReportedMailState {
     /// When it first saw a receipt.
     pub receipt: Option<Timestamp>,
     /// Whether the exchange stays with an earlier epoch, so that no later one may decide it.
-    pub forbids_verdict: bool,
+    pub stays_with_earlier_epoch: bool,
     /// The member does not know the past of exchanges that were created up to this time.
-    pub unknown_until: Timestamp,
+    pub records_complete_after: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,8 +22,8 @@ pub struct MergedMailState {
     pub highest_certificate_index: Option<usize>,
     /// This and the following fields are those of [`ReportedMailState`].
     pub receipt: Option<Timestamp>,
-    pub forbids_verdict: bool,
-    pub unknown_until: Timestamp,
+    pub stays_with_earlier_epoch: bool,
+    pub records_complete_after: Timestamp,
 }
 
 /// Removes the quorum certificates that former members' keys may have forged: those from before `previous_epoch`,
@@ -39,14 +39,14 @@ pub fn corroborate<L: PartialEq>(
     max_faults: usize,
 ) -> Option<Vec<ReportedMailState>> {
     let merged = combine(reports, max_faults);
-    // A member knows the exchange's past unless it reports a later `unknown_until` than the merged state and no
-    // certificate, or `forbids_verdict` when the merged state does not.
+    // A member knows the exchange's past unless it reports a later `records_complete_after` than the merged state and
+    // no certificate, or `stays_with_earlier_epoch` when the merged state does not.
     let knows_past = |report: &ReportedMailState| {
-        (report.unknown_until <= merged.unknown_until || report.certified.is_some())
-            && (merged.forbids_verdict || !report.forbids_verdict)
+        (report.records_complete_after <= merged.records_complete_after || report.certified.is_some())
+            && (merged.stays_with_earlier_epoch || !report.stays_with_earlier_epoch)
     };
-    // One honest member may forbid a verdict by `forbids_verdict` and another by `unknown_until`, while `merged` shows
-    // neither.
+    // One honest member may forbid a verdict by `stays_with_earlier_epoch` and another by `records_complete_after`,
+    // while `merged` shows neither.
     if reports.iter().filter(|report| knows_past(report)).count() <= max_faults {
         return None;
     }
@@ -76,9 +76,9 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
     MergedMailState {
         highest_certificate_index: certificate_ranks.max().map(|(_, index)| index),
         receipt: receipt_times.get(max_faults).copied(),
-        forbids_verdict: closings.iter().filter(|closing| closing.forbids_verdict).count() > max_faults,
-        unknown_until: unknown_until(
-            closings.iter().map(|closing| closing.unknown_until).collect(),
+        stays_with_earlier_epoch: closings.iter().filter(|closing| closing.stays_with_earlier_epoch).count() > max_faults,
+        records_complete_after: records_complete_after(
+            closings.iter().map(|closing| closing.records_complete_after).collect(),
             max_faults,
         ),
     }
@@ -88,7 +88,7 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
 /// unproven. One of those is honest, and has the quorum certificate of any token.
 pub fn combine_imported(imported: &[ReportedMailState], max_faults: usize) -> Option<MergedMailState> {
     let unproven_fields =
-        imported.iter().map(|state| (state.forbids_verdict, state.unknown_until, state.receipt.is_some()));
+        imported.iter().map(|state| (state.stays_with_earlier_epoch, state.records_complete_after, state.receipt.is_some()));
     agreed(&unproven_fields.collect::<Vec<_>>(), max_faults)?;
     // Another group may agree on a stricter state, and `corroborate` may have dropped a certificate because of that.
     Some(combine(imported, max_faults))
@@ -99,9 +99,9 @@ pub fn agreed<T: Copy + PartialEq>(reports: &[T], max_faults: usize) -> Option<T
     reports.iter().copied().find(|value| reports.iter().filter(|other| *other == value).count() > max_faults)
 }
 
-/// Merges the members' `unknown_until`: the latest creation time up to which more than `max_faults` of them do not know
-/// what earlier epochs have decided.
-pub fn unknown_until(mut times: Vec<Timestamp>, max_faults: usize) -> Timestamp {
+/// Merges the members' `records_complete_after`: the latest creation time up to which more than `max_faults` of them do
+/// not know what earlier epochs have decided.
+pub fn records_complete_after(mut times: Vec<Timestamp>, max_faults: usize) -> Timestamp {
     times.sort_unstable();
     times.iter().rev().nth(max_faults).copied().unwrap_or(Timestamp::MAX)
 }
@@ -114,16 +114,16 @@ mod tests {
     const EMPTY: ReportedMailState = ReportedMailState {
         certified: None,
         receipt: None,
-        forbids_verdict: false,
-        unknown_until: Timestamp::EPOCH,
+        stays_with_earlier_epoch: false,
+        records_complete_after: Timestamp::EPOCH,
     };
 
     #[test]
     fn one_member_blocks_and_backdates_nothing() {
         let byzantine = ReportedMailState {
             receipt: Some(after(1)),
-            forbids_verdict: true,
-            unknown_until: after(99),
+            stays_with_earlier_epoch: true,
+            records_complete_after: after(99),
             ..EMPTY
         };
         let merged = combine(&[EMPTY, byzantine, EMPTY], 1);
@@ -132,19 +132,19 @@ mod tests {
             MergedMailState {
                 highest_certificate_index: None,
                 receipt: None,
-                forbids_verdict: false,
-                unknown_until: Timestamp::EPOCH
+                stays_with_earlier_epoch: false,
+                records_complete_after: Timestamp::EPOCH
             }
         );
         let honest = ReportedMailState {
             receipt: Some(after(5)),
-            forbids_verdict: true,
-            unknown_until: after(7),
+            stays_with_earlier_epoch: true,
+            records_complete_after: after(7),
             ..EMPTY
         };
         let merged = combine(&[honest, byzantine, EMPTY], 1);
         assert_eq!(
-            (merged.receipt, merged.forbids_verdict, merged.unknown_until),
+            (merged.receipt, merged.stays_with_earlier_epoch, merged.records_complete_after),
             (Some(after(5)), true, after(7))
         );
     }
@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn an_import_needs_an_honest_member_that_knows_the_past() {
         let (blocked, unaware) = (
-            ReportedMailState { forbids_verdict: true, ..EMPTY },
-            ReportedMailState { unknown_until: after(7), ..EMPTY },
+            ReportedMailState { stays_with_earlier_epoch: true, ..EMPTY },
+            ReportedMailState { records_complete_after: after(7), ..EMPTY },
         );
         let suffice = |reports: &[_]| corroborate(reports, &[None::<()>; 4], 1, 1).is_some();
         assert!(!suffice(&[blocked, unaware, EMPTY]));
@@ -167,8 +167,8 @@ mod tests {
     fn imported_states_count_only_when_they_agree() {
         for other in [
             ReportedMailState { receipt: Some(after(1)), ..EMPTY },
-            ReportedMailState { forbids_verdict: true, ..EMPTY },
-            ReportedMailState { unknown_until: after(1), ..EMPTY },
+            ReportedMailState { stays_with_earlier_epoch: true, ..EMPTY },
+            ReportedMailState { records_complete_after: after(1), ..EMPTY },
         ] {
             assert_eq!(combine_imported(&[EMPTY, other], 1), None);
             for honest in [EMPTY, other] {
@@ -180,8 +180,8 @@ mod tests {
     #[test]
     fn of_two_agreeing_groups_the_stricter_one_counts() {
         for strict in [
-            ReportedMailState { forbids_verdict: true, ..EMPTY },
-            ReportedMailState { unknown_until: after(1), ..EMPTY },
+            ReportedMailState { stays_with_earlier_epoch: true, ..EMPTY },
+            ReportedMailState { records_complete_after: after(1), ..EMPTY },
         ] {
             assert_eq!(combine_imported(&[EMPTY, EMPTY, strict, strict], 1), Some(combine(&[strict; 3], 1)));
         }
@@ -200,12 +200,12 @@ mod tests {
         assert_eq!(keeps_certificate(&[old, old, EMPTY], 1), Some(true));
         assert_eq!(keeps_certificate(&[old, EMPTY], 1), None);
         for unaware in [
-            ReportedMailState { unknown_until: after(1), ..EMPTY },
-            ReportedMailState { forbids_verdict: true, ..EMPTY },
+            ReportedMailState { records_complete_after: after(1), ..EMPTY },
+            ReportedMailState { stays_with_earlier_epoch: true, ..EMPTY },
         ] {
             assert_eq!(keeps_certificate(&[old, unaware, EMPTY], 1), None);
             let holder = ReportedMailState { certified: old.certified, ..unaware };
-            assert_eq!(keeps_certificate(&[old, holder, EMPTY, EMPTY], 1), Some(!holder.forbids_verdict));
+            assert_eq!(keeps_certificate(&[old, holder, EMPTY, EMPTY], 1), Some(!holder.stays_with_earlier_epoch));
             assert_eq!(
                 keeps_certificate(&[old, unaware, unaware], 1),
                 Some(false),

@@ -71,10 +71,10 @@ pub struct StoredBallot {
 }
 
 impl StoredBallot {
-    /// Returns the choice if it was made for exactly this block: the log root is the same, and the leaves still produce
-    /// the chosen ballot. A ledger that was lost and rebuilt may have different leaves at or before the same sequence,
-    /// which were never chosen. Older records have no log root.
-    pub fn of(
+    /// Returns the stored ballot if it is for exactly this block: the log root is the same, and the leaves still
+    /// produce `ballot_root`. A ledger that was lost and rebuilt may have different leaves at or before the same
+    /// sequence, for which this member never voted. Older records have no log root.
+    pub fn if_matches_block(
         block: &AppliedEntryRecord,
         signature_counter: u64,
         leaves: VoteBitmap,
@@ -119,9 +119,9 @@ pub struct ReceiptArrivalRecord {
 #[derive(Clone, Debug)]
 pub struct PreviousEpochMailState {
     /// An exchange created up to this time may have a verdict of which no record survives, so it cannot be decided.
-    pub unknown_until: Timestamp,
+    pub records_complete_after: Timestamp,
     /// Whether the exchange [stays with an earlier epoch](crate::epoch::claims), so that this one must not decide it.
-    pub forbids_verdict: bool,
+    pub stays_with_earlier_epoch: bool,
     /// The highest round in which this member voted on it in earlier epochs.
     pub voted_round: Option<VotingRound>,
     /// The certificate of the highest epoch and round.
@@ -130,8 +130,8 @@ pub struct PreviousEpochMailState {
 
 impl PreviousEpochMailState {
     /// The state of an exchange on which earlier epochs have reported nothing.
-    pub const fn blank(unknown_until: Timestamp) -> Self {
-        Self { unknown_until, forbids_verdict: false, voted_round: None, certificate: None }
+    pub const fn blank(records_complete_after: Timestamp) -> Self {
+        Self { records_complete_after, stays_with_earlier_epoch: false, voted_round: None, certificate: None }
     }
 }
 

@@ -96,7 +96,7 @@ pub enum RefusalToSign {
     #[error(
         "refusing to vote for the outcome {verdict} at {time}: the mail's deadline makes its proof invalid"
     )]
-    Unprovable { verdict: Verdict, time: Timestamp },
+    InvalidForDeadline { verdict: Verdict, time: Timestamp },
     #[error("refusing to vote for an outcome dated {time}: that is more than {skew} after the time, {clock}")]
     Postdated { time: Timestamp, clock: Timestamp, skew: Span },
     #[error(
@@ -149,8 +149,8 @@ impl RefusalToSign {
             Self::CertifiedBlockMissing { .. } => "elsewhere",
             Self::NoReasonToRetry => "nothing_yet",
             Self::OtherEpoch => "other_epoch",
-            // `Unprovable` shares this label, because only an inherited certificate leads to an unprovable leaf.
-            Self::InheritedRound | Self::Unprovable { .. } => "inherited",
+            // Only an inherited certificate leads to `InvalidForDeadline`, so that shares this label.
+            Self::InheritedRound | Self::InvalidForDeadline { .. } => "inherited",
         }
     }
 }
@@ -289,7 +289,7 @@ pub fn check_provable(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<()
         Verdict::Expired => time >= expires.plus(grace),
         Verdict::Withdrawn | Verdict::Refused => true,
     };
-    if is_valid { Ok(()) } else { Err(RefusalToSign::Unprovable { verdict, time }) }
+    if is_valid { Ok(()) } else { Err(RefusalToSign::InvalidForDeadline { verdict, time }) }
 }
 
 /// Whether this server may vote for a later round's new leaf when its clock reads `clock`. If just `f + 1` statements

@@ -131,11 +131,11 @@ impl MemberStorage {
 
     /// The state that this member has imported for an exchange; `None` before the import.
     pub(super) fn imported_state(&self, exchange: &ExchangeId) -> Option<PreviousEpochMailState> {
-        let unknown_until =
+        let records_complete_after =
             self.disk(|disk| disk.epoch.completion).or(self.1.blank.borrow().get(exchange).copied());
-        let unknown_until =
-            unknown_until.or(self.is_disabled(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
-        self.inherited_state(exchange).unwrap().or(unknown_until.map(PreviousEpochMailState::blank))
+        let records_complete_after =
+            records_complete_after.or(self.is_disabled(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
+        self.inherited_state(exchange).unwrap().or(records_complete_after.map(PreviousEpochMailState::blank))
     }
 
     pub(super) fn level(&self, view: &View) -> FeatureLevel {
@@ -311,7 +311,7 @@ impl Storage for MemberStorage {
         let stored_ballot = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
         Ok(stored_ballot.and_then(|(number, leaves, ballot, log)| {
             (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
-            StoredBallot::of(block, number, leaves, ballot, Some(log))
+            StoredBallot::if_matches_block(block, number, leaves, ballot, Some(log))
         }))
     }
 

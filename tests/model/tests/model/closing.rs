@@ -55,7 +55,7 @@ struct Certificate {
 struct Knowledge {
     certificate: Option<Certificate>,
     has_receipt: bool,
-    forbids_verdict: bool,
+    stays_with_earlier_epoch: bool,
 }
 
 /// An honest server.
@@ -186,7 +186,7 @@ fn false_reports(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowled
     let certificates = certificates.map(Some).chain([None]);
     let flags = [(false, false), (true, false), (false, true)];
     let reports = certificates.flat_map(|certificate| {
-        flags.map(|(has_receipt, forbids_verdict)| Knowledge { certificate, has_receipt, forbids_verdict })
+        flags.map(|(has_receipt, stays_with_earlier_epoch)| Knowledge { certificate, has_receipt, stays_with_earlier_epoch })
     });
     reports.collect()
 }
@@ -198,8 +198,8 @@ impl Machine {
         let summary = |closing: &Knowledge| ReportedMailState {
             certified: closing.certificate.map(|it| (it.epoch, round(it.is_later_round))),
             receipt: (closing.has_receipt && self.0 != Without::Receipts).then(time),
-            forbids_verdict: closing.forbids_verdict,
-            unknown_until: Timestamp::EPOCH,
+            stays_with_earlier_epoch: closing.stays_with_earlier_epoch,
+            records_complete_after: Timestamp::EPOCH,
         };
         let reports: Vec<_> = closings.iter().map(summary).collect();
         let leaves: Vec<_> =
@@ -232,7 +232,7 @@ impl Machine {
         Some(Knowledge {
             certificate,
             has_receipt: combined.receipt.is_some(),
-            forbids_verdict: combined.forbids_verdict,
+            stays_with_earlier_epoch: combined.stays_with_earlier_epoch,
         })
     }
 
@@ -243,8 +243,8 @@ impl Machine {
                 .highest_certificate_index
                 .and_then(|position| closings[position].certificate),
             has_receipt: combined.receipt.is_some(),
-            forbids_verdict: combined.forbids_verdict
-                || self.0 == Without::Corroboration && closings.iter().any(|closing| closing.forbids_verdict),
+            stays_with_earlier_epoch: combined.stays_with_earlier_epoch
+                || self.0 == Without::Corroboration && closings.iter().any(|closing| closing.stays_with_earlier_epoch),
         })
     }
 
@@ -302,7 +302,7 @@ impl Machine {
         let has_not_voted = |server: &&Server| server.first_vote.is_none() && state.later_round.is_none();
         let is_left_out = state.servers.iter().filter(has_not_voted).count() + FAULTS >= QUORUM
             || self.0 == Without::MigrationFreeze;
-        let blocked = Knowledge { forbids_verdict: true, ..Knowledge::default() };
+        let blocked = Knowledge { stays_with_earlier_epoch: true, ..Knowledge::default() };
         [blocked].into_iter().chain(is_left_out.then(Knowledge::default)).collect()
     }
 
@@ -349,10 +349,10 @@ impl Machine {
         let is_inherited = knowledge.certificate.is_some_and(|it| it.epoch < state.epoch);
         let abstains = self.0 != Without::Abstaining
             && may_vote_on_inherited(is_inherited, None, VotingRound::FIRST).is_err();
-        if !knowledge.forbids_verdict && server.statement.is_none() && state.later_round.is_none() {
+        if !knowledge.stays_with_earlier_epoch && server.statement.is_none() && state.later_round.is_none() {
             steps.push(Server { statement: Some(knowledge), ..server });
         }
-        if !knowledge.forbids_verdict
+        if !knowledge.stays_with_earlier_epoch
             && server.statement.is_none()
             && server.first_vote.is_none()
             && !abstains
@@ -442,7 +442,7 @@ impl Machine {
         let decide = |epoch, statements: [Knowledge; HONEST]| {
             statements
                 .iter()
-                .all(|knowledge| !knowledge.forbids_verdict)
+                .all(|knowledge| !knowledge.stays_with_earlier_epoch)
                 .then(|| self.decide(epoch, &statements))
         };
         let inherited =

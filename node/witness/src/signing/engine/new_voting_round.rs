@@ -274,7 +274,7 @@ impl<F: Storage> SigningEngine<F> {
             to_span(self.round_timeout(exchange)),
         )?;
         let view = &self.stored_state.member.view;
-        if !is_disabled!(self.stored_state.storage(), ReportableCertificate) {
+        if !is_rule_disabled_in_test!(self.stored_state.storage(), ReportableCertificate) {
             safety_rules::may_report(
                 safety_rules::round_in_epoch(promise.certificate.as_ref(), view),
                 round,

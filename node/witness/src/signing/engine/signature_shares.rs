@@ -18,7 +18,7 @@ use crate::signing::vote_tally::{ReceivedVote, Tally};
 
 impl<F: Storage> SigningEngine<F> {
     /// The verdict for which this member may give its share, and the permit, given the exchange's recorded outcome.
-    pub fn release_logged_share(
+    pub fn permit_share_for_log_round(
         &mut self,
         outcome: &RecordedMailOutcome,
     ) -> Result<(Verdict, Permit<Message>), F::Error> {
@@ -43,7 +43,7 @@ impl<F: Storage> SigningEngine<F> {
             && bundle_leaf.is_none_or(|leaf| leaf.round <= outcome.round)
             && self.is_releasable(&outcome)?
         {
-            return self.release_logged_share(&outcome);
+            return self.permit_share_for_log_round(&outcome);
         }
         let round = bundle_leaf.map_or(VotingRound::FIRST, |leaf| leaf.round);
         let acknowledgements = self.stored_state.storage().acknowledgements(exchange, round)?;

@@ -323,7 +323,7 @@ impl Cluster<'_> {
         match (finding.is_blank(), finding) {
             (_, ImportedMailState::Decided(record)) => self.history(seat).put(record),
             (true, ImportedMailState::Undecided { inherited, .. }) => {
-                storage.state().blank.borrow_mut().insert(mail.id, inherited.unknown_until);
+                storage.state().blank.borrow_mut().insert(mail.id, inherited.records_complete_after);
             }
             (false, ImportedMailState::Undecided { inherited, evidence, receipt }) => storage.disk(|disk| {
                 self.pending_imports += 1;
@@ -337,7 +337,7 @@ impl Cluster<'_> {
         true
     }
 
-    /// The `unknown_until` that a member reports in place of an import that it can no longer make.
+    /// The `records_complete_after` that a member reports in place of an import that it can no longer make.
     fn unknown_past_until(&self, seat: Seat) -> Option<Timestamp> {
         self.member(seat).storage.tenure().boundary().filter(|_| seat.0 == self.oldest_epoch)
     }
@@ -365,7 +365,7 @@ impl Cluster<'_> {
                 let listed_mail = self.fixture.mails.choose(&mut self.random).unwrap();
                 self.import(seat, listed_mail, queried_members, is_relayed);
             }
-            let unknown_until = match other {
+            let records_complete_after = match other {
                 BYZANTINE if self.random.gen_bool(0.5) => Some(Timestamp::EPOCH),
                 BYZANTINE => Some(self.run(seat.0).any_time()),
                 _ => self.import_list(seat, other, queried_members, is_relayed),
@@ -373,10 +373,10 @@ impl Cluster<'_> {
             let lister = if is_relayed { ListSource::Peer(other) } else { ListSource::OldMember(other) };
             let blank_since = self.member(seat).storage.state().blank.borrow().values().copied().max();
             let blank_since = blank_since.filter(|_| !self.is_disabled(DisabledSafetyRule::BlankSince));
-            if let Some(unknown_until) = unknown_until.and_then(|unknown_until| {
-                lists.add(lister, unknown_until, blank_since.unwrap_or(Timestamp::EPOCH))
+            if let Some(records_complete_after) = records_complete_after.and_then(|records_complete_after| {
+                lists.add(lister, records_complete_after, blank_since.unwrap_or(Timestamp::EPOCH))
             }) {
-                return self.member(seat).storage.disk(|disk| disk.epoch.completion = Some(unknown_until));
+                return self.member(seat).storage.disk(|disk| disk.epoch.completion = Some(records_complete_after));
             }
         }
     }
@@ -390,9 +390,9 @@ impl Cluster<'_> {
     ) -> Option<Timestamp> {
         let lister = (seat.0 - usize::from(!is_relayed), other);
         let storage = self.member(lister).storage.clone();
-        let unknown_until =
+        let records_complete_after =
             self.completion(lister).or(self.unknown_past_until(lister).filter(|_| !is_relayed));
-        let unknown_until = unknown_until.filter(|_| is_relayed || storage.tenure().is_freeze_synced())?;
+        let records_complete_after = records_complete_after.filter(|_| is_relayed || storage.tenure().is_freeze_synced())?;
         for mail in &self.fixture.mails {
             let is_own = storage.certificate_location(&mail.id).unwrap().is_some()
                 || storage.voted_round(&mail.id).unwrap().is_some()
@@ -407,7 +407,7 @@ impl Cluster<'_> {
                 return None;
             }
         }
-        Some(unknown_until)
+        Some(records_complete_after)
     }
 
     /// Switches the oldest epoch off, if the next one has taken over.

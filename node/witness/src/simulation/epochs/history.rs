@@ -153,8 +153,8 @@ impl Cluster<'_> {
         let run = self.run(previous);
         Closing {
             certificate: certificate.map(|it| it.to_bytes()).unwrap_or_default(),
-            forbids_verdict: blocked,
-            unknown_until_millis: if since { run.any_time().millis() } else { 0 },
+            stays_with_earlier_epoch: blocked,
+            records_complete_after_millis: if since { run.any_time().millis() } else { 0 },
             voted_round: if round { run.any_round().get() } else { 0 },
             receipt_millis: receipt.then(|| run.any_time().millis()),
             ..closing

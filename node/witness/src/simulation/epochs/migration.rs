@@ -41,7 +41,7 @@ impl Cluster<'_> {
             self.member((0, member)).storage.disk(|disk| disk.epoch.is_frozen = freezes);
             if !is_finished[member] {
                 self.member((1, member)).storage.disk(|disk| {
-                    disk.epoch.inherited.retain(|_, state| !state.forbids_verdict);
+                    disk.epoch.inherited.retain(|_, state| !state.stays_with_earlier_epoch);
                     disk.epoch.completion = None;
                 });
             }
@@ -80,10 +80,10 @@ impl Cluster<'_> {
         let mut fetched = Vec::new();
         for other in self.random_members(0.85) {
             if other == BYZANTINE {
-                let unknown_until =
+                let records_complete_after =
                     if self.random.gen_bool(0.8) { Timestamp::EPOCH } else { self.run(0).any_time() };
                 let ids = self.fixture.mails.iter().map(|mail| mail.id);
-                fetched.push((unknown_until, ids.filter(|_| self.random.gen_bool(0.1)).collect()));
+                fetched.push((records_complete_after, ids.filter(|_| self.random.gen_bool(0.1)).collect()));
             } else {
                 fetched.extend(honest_claims[other].clone().map(|claims| (Timestamp::EPOCH, claims)));
             }
@@ -97,13 +97,13 @@ impl Cluster<'_> {
         let is_kept =
             |id: &ExchangeId| kept.claims.iter().filter(|it| it.contains(id)).count() >= kept.min_claimants;
         let blocked = PreviousEpochMailState {
-            forbids_verdict: true,
-            ..PreviousEpochMailState::blank(kept.unknown_until)
+            stays_with_earlier_epoch: true,
+            ..PreviousEpochMailState::blank(kept.records_complete_after)
         };
         let kept_ids = self.fixture.mails.iter().map(|mail| mail.id).filter(is_kept);
         storage.disk(|disk| {
             disk.epoch.inherited.extend(kept_ids.map(|id| (id, blocked.clone())));
-            disk.epoch.completion = Some(kept.unknown_until);
+            disk.epoch.completion = Some(kept.records_complete_after);
         });
     }
 
@@ -132,7 +132,7 @@ fn withdraw_after_giving_up(cluster: &mut Cluster<'_>) {
         cluster.oldest_epoch = 1;
     }
     let blocked =
-        PreviousEpochMailState { forbids_verdict: true, ..PreviousEpochMailState::blank(Timestamp::EPOCH) };
+        PreviousEpochMailState { stays_with_earlier_epoch: true, ..PreviousEpochMailState::blank(Timestamp::EPOCH) };
     cluster.member((1, 0)).storage.disk(|disk| {
         disk.epoch.inherited.insert(mail.id, blocked);
         disk.epoch.completion = Some(Timestamp::EPOCH);
