@@ -142,8 +142,9 @@ checked; the servers' CPU time includes what they do meanwhile. Their disk space
 
 {table(rows)}
 
-The rate ends at {ratio(rows[-1]["exchanges/s"], rows[0]["exchanges/s"])} of its start, and the README quotes the last
-row. {conclusion}"""
+The rate ends at {ratio(rows[-1]["exchanges/s"], rows[0]["exchanges/s"])} of its start. Divided by the bound, which
+follows the machine's current speed, it ends at {ratio(rows[-1]["of the bound"], rows[0]["of the bound"])}.
+{conclusion} The README quotes the last row."""
 
 
 def run_bound(runs: list[Report]) -> float:

@@ -17,10 +17,11 @@ def headline(page: str) -> str:
     cluster, gateway = read(page, "Exchanges"), read(page, "Mail gateway")[-1]
     failover = {row["leader"]: row["worst run (s)"] for row in read(page, "Failover")}
     (dead_log,) = read(page, "Without the log")
+    degraded = read(page, "Rates of a degraded cluster")[0]
     longest_wait = max(dead_log["first mail (s)"], dead_log["worst wait (s)"], key=number)
     ((version, cores),) = re.findall(r"version (\S+) on one machine with (\d+) cores", " ".join(page.split()))
     figures = {
-        SUSTAINED_RATE: cluster[-1]["exchanges/s"],
+        SUSTAINED_RATE: read(page, "The rate that lasts")[-1]["exchanges/s"],
         "Mails that one gateway sends a minute": gateway["a minute"],
         "One recipient's median wait for the cluster, ms": cluster[0]["p50 (ms)"],
         "One recipient's median wait on the pickup page, ms": read(page, "Pickup page")[0]["p50 (ms)"],
@@ -28,13 +29,8 @@ def headline(page: str) -> str:
         "Longest wait when the leader is killed, s": failover["killed"],
         "Median wait for a verdict when the Raft log has stopped, s": dead_log["median wait (s)"],
         "Longest wait for a verdict when the Raft log has stopped, s": longest_wait,
+        "Mails a second when the Raft log has stopped, with 50 ms between the servers": degraded["receipts/s"],
     }
-    # A page from before version 0.9.0 lacks these sections.
-    if "# The rate that lasts" in page:
-        figures[SUSTAINED_RATE] = read(page, "The rate that lasts")[-1]["exchanges/s"]
-    if "# Rates of a degraded cluster" in page:
-        rate = read(page, "Rates of a degraded cluster")[0]["receipts/s"]
-        figures["Mails a second when the Raft log has stopped, with 50 ms between the servers"] = rate
     return wrapped(f"""Version {version} was [measured]({PAGE}) with all four servers, the gateway, Postfix and the
 clients on one machine with {cores} cores.
 
