@@ -129,7 +129,8 @@ fn kept_mails(
             .ok()
     };
     let boundary = Boundary::find(&signed_config, history.data_directory(), history).time;
-    let claims = paths.iter().filter_map(open).map(|claims| (claims.records_complete_after, claims)).collect();
+    let claims =
+        paths.iter().filter_map(open).map(|claims| (claims.records_complete_after, claims)).collect();
     Ok(KeptMails::from_claims(claims, previous_view.quorum().q(), boundary))
 }
 
@@ -149,8 +150,10 @@ async fn store(
             && history.has_final_record(exchange, number.saturating_sub(1), true).unwrap_or(false)
     };
     let records_complete_after = kept_mails.records_complete_after;
-    let blocked_state =
-        PreviousEpochMailState { stays_with_earlier_epoch: true, ..PreviousEpochMailState::blank(records_complete_after) };
+    let blocked_state = PreviousEpochMailState {
+        stays_with_earlier_epoch: true,
+        ..PreviousEpochMailState::blank(records_complete_after)
+    };
     let (mut ops, mut blocked) = (WriteOps::new(), 0);
     for exchange in claims_file::merge(&kept_mails.claims, kept_mails.min_claimants) {
         let exchange = exchange.map_err(|error| store::Error::io(&epoch.config.data, &error))?;

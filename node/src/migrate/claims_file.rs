@@ -33,8 +33,10 @@ impl ClaimsFile {
             (size / RECORD_BYTES).checked_sub(2).filter(|_| size % RECORD_BYTES == 0).ok_or_else(damaged)?;
         let (header, checksum) = (read_records(&file, 0, 1)?, read_records(&file, count + 1, 1)?);
         let records_complete_after = header.strip_prefix(TAG).and_then(|millis| millis.try_into().ok());
-        let records_complete_after =
-            records_complete_after.map(u64::from_be_bytes).and_then(Timestamp::from_millis).ok_or_else(damaged)?;
+        let records_complete_after = records_complete_after
+            .map(u64::from_be_bytes)
+            .and_then(Timestamp::from_millis)
+            .ok_or_else(damaged)?;
         let claims = Self { file, records_complete_after, count };
         let (mut digest, mut previous_id) = (Sha256::new_with_prefix(header), None);
         for exchange in claims.exchanges() {

@@ -144,8 +144,12 @@ impl StateImporter {
         let ImportedMailState::Undecided { inherited: state, evidence, receipt } = merged_closings else {
             return Ok(());
         };
-        let PreviousEpochMailState { records_complete_after: complete_since, stays_with_earlier_epoch, certificate, .. } =
-            &state;
+        let PreviousEpochMailState {
+            records_complete_after: complete_since,
+            stays_with_earlier_epoch,
+            certificate,
+            ..
+        } = &state;
         if has_nothing_to_store {
             let mut latest_blank_since = self.latest_blank_since.lock();
             *latest_blank_since = *complete_since.max(&latest_blank_since);

@@ -49,7 +49,8 @@ fn key(exchange: &ExchangeId) -> Vec<u8> {
 }
 
 pub(crate) fn put_inherited(ops: &mut WriteOps, exchange: &ExchangeId, inherited: &PreviousEpochMailState) {
-    let PreviousEpochMailState { records_complete_after, stays_with_earlier_epoch, voted_round, certificate } = inherited;
+    let PreviousEpochMailState { records_complete_after, stays_with_earlier_epoch, voted_round, certificate } =
+        inherited;
     let mut writer = Writer::new();
     writer.array(4).uint(records_complete_after.millis()).uint(u64::from(*stays_with_earlier_epoch));
     writer.uint(voted_round.map_or(0, VotingRound::get).into());
@@ -89,12 +90,18 @@ impl Store {
         let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("a mail imported from the previous cluster configuration", 4, "4")?;
-        let (records_complete_after, stays_with_earlier_epoch) = (read_time(&mut reader)?, reader.uint()? != 0);
+        let (records_complete_after, stays_with_earlier_epoch) =
+            (read_time(&mut reader)?, reader.uint()? != 0);
         let voted_round = VotingRound::new(u32::try_from(reader.uint()?).unwrap_or(u32::MAX));
         let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
         let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
         reader.finish()?;
-        Ok(Some(PreviousEpochMailState { records_complete_after, stays_with_earlier_epoch, voted_round, certificate }))
+        Ok(Some(PreviousEpochMailState {
+            records_complete_after,
+            stays_with_earlier_epoch,
+            voted_round,
+            certificate,
+        }))
     }
 
     /// Atomically syncs the state that an exchange inherits from earlier epochs. Its evidence is resubmitted like that

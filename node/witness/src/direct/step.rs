@@ -109,7 +109,9 @@ impl<F: DirectStorage> SigningEngine<F> {
         let (Some(nro), Some((created, expires))) = (step.call.nro(), step.call.dates) else {
             return Ok(step);
         };
-        if !self.stored_state.decides_mail(nro) && !is_rule_disabled_in_test!(self.stored_state.storage(), DirectBounds) {
+        if !self.stored_state.decides_mail(nro)
+            && !is_rule_disabled_in_test!(self.stored_state.storage(), DirectBounds)
+        {
             return Ok(step);
         }
         let receipt = self.take_receipt(&mut step, expires)?;
@@ -295,14 +297,21 @@ impl<F: DirectStorage> SigningEngine<F> {
         let (call, now, quorum) = (&step.call, self.now.instant, self.stored_state.member.view.quorum());
         let promised = promised.filter(|round| is_direct(*round));
         let reached_by = |count| rules::reached_by(call.stated_rounds.iter().copied(), count);
-        let needed = if is_rule_disabled_in_test!(self.stored_state.storage(), CatchingUp) { 1 } else { quorum.f() + 1 };
+        let needed = if is_rule_disabled_in_test!(self.stored_state.storage(), CatchingUp) {
+            1
+        } else {
+            quorum.f() + 1
+        };
         let honest_round = reached_by(needed);
         // The timer runs from a quorum's statements. If it ran from this member's own, one that was started early would
         // stay a round ahead for ever.
         let certified_round = call.certificate.as_ref().map(|(certificate, _)| certificate.leaf().round);
         let quorum_round = reached_by(quorum.q()).max(certified_round.filter(|round| is_direct(*round)));
-        let timed_round =
-            if is_rule_disabled_in_test!(self.stored_state.storage(), QuorumTimer) { promised } else { quorum_round };
+        let timed_round = if is_rule_disabled_in_test!(self.stored_state.storage(), QuorumTimer) {
+            promised
+        } else {
+            quorum_round
+        };
         let Some(timers) = self.direct_timers.record_call(call.caller, call.exchange, now) else {
             return (promised.is_some(), honest_round);
         };

@@ -209,7 +209,8 @@ pub fn inherited_status(
         (_, Some(true)) => InheritedMailStatus::Earlier,
         (Some(imported_state), Some(false))
             if imported_state.stays_with_earlier_epoch
-                || created_at <= imported_state.records_complete_after && imported_state.certificate.is_none() =>
+                || created_at <= imported_state.records_complete_after
+                    && imported_state.certificate.is_none() =>
         {
             InheritedMailStatus::Earlier
         }

@@ -47,7 +47,9 @@ impl ImportedMailState {
     /// Whether there is nothing to store, so that the exchange is treated like any that nobody has listed.
     pub const fn is_blank(&self) -> bool {
         let Self::Undecided { inherited, receipt: None, .. } = self else { return false };
-        !inherited.stays_with_earlier_epoch && inherited.voted_round.is_none() && inherited.certificate.is_none()
+        !inherited.stays_with_earlier_epoch
+            && inherited.voted_round.is_none()
+            && inherited.certificate.is_none()
     }
 }
 
@@ -119,7 +121,8 @@ impl ImportRules<'_> {
                 .and_then(|certificate| Some((certificate.epoch()?, certificate.leaf().round))),
             receipt: closing.receipt_millis.and_then(Timestamp::from_millis),
             stays_with_earlier_epoch: closing.stays_with_earlier_epoch,
-            records_complete_after: Timestamp::from_millis(closing.records_complete_after_millis).unwrap_or(Timestamp::MAX),
+            records_complete_after: Timestamp::from_millis(closing.records_complete_after_millis)
+                .unwrap_or(Timestamp::MAX),
         });
         let states: Vec<ReportedMailState> = states.collect();
         let max_faults = if *are_relayed { self.trust.view() } else { self.previous_view }.quorum().f();

@@ -76,7 +76,8 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
     MergedMailState {
         highest_certificate_index: certificate_ranks.max().map(|(_, index)| index),
         receipt: receipt_times.get(max_faults).copied(),
-        stays_with_earlier_epoch: closings.iter().filter(|closing| closing.stays_with_earlier_epoch).count() > max_faults,
+        stays_with_earlier_epoch: closings.iter().filter(|closing| closing.stays_with_earlier_epoch).count()
+            > max_faults,
         records_complete_after: records_complete_after(
             closings.iter().map(|closing| closing.records_complete_after).collect(),
             max_faults,
@@ -87,8 +88,9 @@ pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailS
 /// Combines what other members of the new epoch have imported, once more than `max_faults` of them agree on all that is
 /// unproven. One of those is honest, and has the quorum certificate of any token.
 pub fn combine_imported(imported: &[ReportedMailState], max_faults: usize) -> Option<MergedMailState> {
-    let unproven_fields =
-        imported.iter().map(|state| (state.stays_with_earlier_epoch, state.records_complete_after, state.receipt.is_some()));
+    let unproven_fields = imported
+        .iter()
+        .map(|state| (state.stays_with_earlier_epoch, state.records_complete_after, state.receipt.is_some()));
     agreed(&unproven_fields.collect::<Vec<_>>(), max_faults)?;
     // Another group may agree on a stricter state, and `corroborate` may have dropped a certificate because of that.
     Some(combine(imported, max_faults))
@@ -205,7 +207,10 @@ mod tests {
         ] {
             assert_eq!(keeps_certificate(&[old, unaware, EMPTY], 1), None);
             let holder = ReportedMailState { certified: old.certified, ..unaware };
-            assert_eq!(keeps_certificate(&[old, holder, EMPTY, EMPTY], 1), Some(!holder.stays_with_earlier_epoch));
+            assert_eq!(
+                keeps_certificate(&[old, holder, EMPTY, EMPTY], 1),
+                Some(!holder.stays_with_earlier_epoch)
+            );
             assert_eq!(
                 keeps_certificate(&[old, unaware, unaware], 1),
                 Some(false),

@@ -133,8 +133,8 @@ impl MemberStorage {
     pub(super) fn imported_state(&self, exchange: &ExchangeId) -> Option<PreviousEpochMailState> {
         let records_complete_after =
             self.disk(|disk| disk.epoch.completion).or(self.1.blank.borrow().get(exchange).copied());
-        let records_complete_after =
-            records_complete_after.or(self.is_disabled(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
+        let records_complete_after = records_complete_after
+            .or(self.is_disabled(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
         self.inherited_state(exchange).unwrap().or(records_complete_after.map(PreviousEpochMailState::blank))
     }
 

@@ -186,7 +186,11 @@ fn false_reports(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowled
     let certificates = certificates.map(Some).chain([None]);
     let flags = [(false, false), (true, false), (false, true)];
     let reports = certificates.flat_map(|certificate| {
-        flags.map(|(has_receipt, stays_with_earlier_epoch)| Knowledge { certificate, has_receipt, stays_with_earlier_epoch })
+        flags.map(|(has_receipt, stays_with_earlier_epoch)| Knowledge {
+            certificate,
+            has_receipt,
+            stays_with_earlier_epoch,
+        })
     });
     reports.collect()
 }
@@ -244,7 +248,8 @@ impl Machine {
                 .and_then(|position| closings[position].certificate),
             has_receipt: combined.receipt.is_some(),
             stays_with_earlier_epoch: combined.stays_with_earlier_epoch
-                || self.0 == Without::Corroboration && closings.iter().any(|closing| closing.stays_with_earlier_epoch),
+                || self.0 == Without::Corroboration
+                    && closings.iter().any(|closing| closing.stays_with_earlier_epoch),
         })
     }
 

@@ -23,7 +23,8 @@ impl<F: Storage> SigningEngine<F> {
         let mut receipts = self.dated_receipts(id, rounds)?;
         receipts.sort_by_key(|(seen_at, _)| *seen_at);
         let earliest = receipts.first().map(|(seen_at, _)| *seen_at);
-        let borrowed_time = earliest.filter(|_| is_rule_disabled_in_test!(self.stored_state.storage(), ReceiptTimes));
+        let borrowed_time =
+            earliest.filter(|_| is_rule_disabled_in_test!(self.stored_state.storage(), ReceiptTimes));
         for (seen_at, command) in receipts {
             let Ok(nro) = Signed::<Nro>::parse(&command.nro) else { continue };
             // A Byzantine closing can postdate an inherited receipt, and no member would vote for that time yet.

@@ -210,7 +210,9 @@ impl<F: Storage> SigningEngine<F> {
     /// Refuses a leaf that is postdated, or whose time would make its proof invalid.
     fn check_leaf_time(&self, leaf: &Leaf, raft_index: u64) -> Result<Result<(), RefusalToSign>, F::Error> {
         // In round 1, the ledger compares the time with the deadline, and `may_vote` with the entry's arrival.
-        if leaf.round == VotingRound::FIRST || is_rule_disabled_in_test!(self.stored_state.storage(), LeafTime) {
+        if leaf.round == VotingRound::FIRST
+            || is_rule_disabled_in_test!(self.stored_state.storage(), LeafTime)
+        {
             return Ok(Ok(()));
         }
         let skew = self.stored_state.member.view.parameters().skew;

@@ -376,7 +376,10 @@ impl Cluster<'_> {
             if let Some(records_complete_after) = records_complete_after.and_then(|records_complete_after| {
                 lists.add(lister, records_complete_after, blank_since.unwrap_or(Timestamp::EPOCH))
             }) {
-                return self.member(seat).storage.disk(|disk| disk.epoch.completion = Some(records_complete_after));
+                return self
+                    .member(seat)
+                    .storage
+                    .disk(|disk| disk.epoch.completion = Some(records_complete_after));
             }
         }
     }
@@ -392,7 +395,8 @@ impl Cluster<'_> {
         let storage = self.member(lister).storage.clone();
         let records_complete_after =
             self.completion(lister).or(self.unknown_past_until(lister).filter(|_| !is_relayed));
-        let records_complete_after = records_complete_after.filter(|_| is_relayed || storage.tenure().is_freeze_synced())?;
+        let records_complete_after =
+            records_complete_after.filter(|_| is_relayed || storage.tenure().is_freeze_synced())?;
         for mail in &self.fixture.mails {
             let is_own = storage.certificate_location(&mail.id).unwrap().is_some()
                 || storage.voted_round(&mail.id).unwrap().is_some()

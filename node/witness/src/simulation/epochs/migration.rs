@@ -131,8 +131,10 @@ fn withdraw_after_giving_up(cluster: &mut Cluster<'_>) {
         cluster.pass_on_revocations(epoch, &HONEST);
         cluster.oldest_epoch = 1;
     }
-    let blocked =
-        PreviousEpochMailState { stays_with_earlier_epoch: true, ..PreviousEpochMailState::blank(Timestamp::EPOCH) };
+    let blocked = PreviousEpochMailState {
+        stays_with_earlier_epoch: true,
+        ..PreviousEpochMailState::blank(Timestamp::EPOCH)
+    };
     cluster.member((1, 0)).storage.disk(|disk| {
         disk.epoch.inherited.insert(mail.id, blocked);
         disk.epoch.completion = Some(Timestamp::EPOCH);
