@@ -107,6 +107,7 @@
 
 pub mod client;
 #[cfg(feature = "cli")]
+#[allow(missing_docs, reason = "only `internal` exports it")]
 mod commands;
 mod evidence;
 mod files;

@@ -113,7 +113,7 @@ impl Boundary {
     /// Raises the boundary to a mail's creation time. If its NRO is erased, that is at most one skew after
     /// `recorded_at`.
     fn cover_mail(&mut self, nro: Option<&[u8]>, recorded_at: Timestamp, skew: Span, is_certified: bool) {
-        match nro.and_then(created) {
+        match nro.and_then(creation_time) {
             Some(created_at) => self.raise(created_at, is_certified),
             None => self.raise(recorded_at.plus(skew), false),
         }

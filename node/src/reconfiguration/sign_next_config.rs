@@ -29,7 +29,7 @@ pub type Error = next_view::Error<epoch_files::Error, signing::Error>;
 
 impl From<epoch_files::Error> for Error {
     fn from(error: epoch_files::Error) -> Self {
-        Self::Files(error)
+        Self::Store(error)
     }
 }
 
@@ -211,6 +211,6 @@ mod tests {
     #[test]
     fn a_file_error_keeps_its_cause() {
         let cause = epoch_files::Error::Damaged { path: "epoch-ends".into(), problem: "too short".into() };
-        assert!(matches!(Error::from(cause), Error::Files(epoch_files::Error::Damaged { .. })));
+        assert!(matches!(Error::from(cause), Error::Store(epoch_files::Error::Damaged { .. })));
     }
 }

@@ -377,9 +377,9 @@ mod tests {
             let expires = after(LIFETIME);
             ReasonsToRetryVoting::of(view, expires, commands, (false, receipt), after(clock))
         };
-        assert!(reasons(&refusal, 14).receipt, "while the refusal is valid");
-        assert!(reasons(&[], 20).receipt, "without a refusal");
-        assert!(!reasons(&refusal, 20).receipt);
+        assert!(reasons(&refusal, 14).has_timely_receipt, "while the refusal is valid");
+        assert!(reasons(&[], 20).has_timely_receipt, "without a refusal");
+        assert!(!reasons(&refusal, 20).has_timely_receipt);
     }
 
     proptest! {
