@@ -10,25 +10,25 @@
 pub mod api;
 pub mod config;
 pub mod consensus;
-pub mod coordinator;
-pub mod direct_rounds;
-pub mod disk_space;
+mod coordinator;
+mod direct_rounds;
+mod disk_space;
 #[cfg(test)]
 mod fuzzing;
 pub mod history_replication;
 pub mod host;
 pub mod key_ceremony;
 pub mod keys;
-pub mod ledger;
+mod ledger;
 pub mod members;
-pub mod messages;
+mod messages;
 mod migrate;
 pub mod reconfiguration;
 pub mod recovery;
-pub mod scrub;
+mod scrub;
 pub mod server;
 pub mod signing;
-pub mod state_machine;
+mod state_machine;
 pub mod store;
 pub mod telemetry;
 #[cfg(test)]

@@ -38,7 +38,7 @@ use crate::recovery::{evidence_retention, log_fork, log_stall};
 use crate::signing::{self, signature_replication};
 use crate::telemetry::{self, Lifecycle};
 use crate::{consensus, disk_space, history_replication, state_machine, store};
-pub use error::Error;
+pub(crate) use error::Error;
 pub(crate) use identity_files::load_trust;
 use shared_resources::SharedServerResources;
 use supervisor::Supervisor;

@@ -22,11 +22,12 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 
 use self::partial_snapshot::PartialSnapshot;
+pub(crate) use self::snapshot_import::Error as IntakeError;
 #[cfg(test)]
 pub(crate) use self::snapshot_import::SnapshotReader;
+pub(crate) use self::snapshot_import::describe;
 use self::snapshot_import::{BLOCK_RECORD, EXCHANGE_RECORD, RESUME_RECORD, STATE_RECORD};
-pub use self::snapshot_import::{Error as IntakeError, describe};
-pub use self::snapshot_index::SnapshotEndIndexPolicy;
+pub(crate) use self::snapshot_index::SnapshotEndIndexPolicy;
 use crate::consensus::state_machine_trait::{
     AppliedPosition, CommittedEntry, Error, RecordSink, ReplicatedStateMachine, Snapshot, SnapshotRecords,
     SnapshotSource, SnapshotStager, StagedSnapshot,
@@ -42,7 +43,7 @@ const COMMANDS_PER_THREAD: usize = 16;
 
 /// The ledger as Raft's state machine.
 #[derive(Clone)]
-pub struct LedgerStateMachine {
+pub(crate) struct LedgerStateMachine {
     view: Arc<View>,
     ledger: Ledger,
     peers: Arc<dyn PeerRpcClient>,
@@ -55,7 +56,7 @@ pub struct LedgerStateMachine {
 
 impl LedgerStateMachine {
     /// `peers` are asked to confirm incoming snapshots. By default, outgoing snapshots cover the whole ledger.
-    pub fn new(view: Arc<View>, ledger: Ledger, peers: Arc<dyn PeerRpcClient>) -> Self {
+    pub(crate) fn new(view: Arc<View>, ledger: Ledger, peers: Arc<dyn PeerRpcClient>) -> Self {
         let (highest_conflict, log_throttle, partial_snapshot) =
             (Arc::default(), Arc::default(), PartialSnapshot::default());
         Self {
@@ -77,14 +78,14 @@ impl LedgerStateMachine {
     }
 
     /// Sets the policy that decides where outgoing snapshots end.
-    pub fn ending(self, policy: SnapshotEndIndexPolicy) -> Self {
+    pub(crate) fn ending(self, policy: SnapshotEndIndexPolicy) -> Self {
         Self { snapshot_end_policy: Some(policy), ..self }
     }
 
     /// The highest sequence at which a conflict with the local ledger was seen: an applied entry named another history
     /// or skipped ahead in the sequence, or a snapshot contradicted the ledger. 0 if there was none. The value is
     /// meaningless once the ledger has reached that sequence.
-    pub fn highest_conflict(&self) -> Arc<AtomicU64> {
+    pub(crate) fn highest_conflict(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.highest_conflict)
     }
 

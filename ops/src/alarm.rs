@@ -165,7 +165,7 @@ impl AcknowledgeRequest {
     /// # Errors
     ///
     /// If the members reject the operator's key.
-    pub async fn acknowledge(
+    pub(crate) async fn acknowledge(
         &self,
         cluster: &Cluster,
         until: Timestamp,

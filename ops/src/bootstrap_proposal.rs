@@ -239,7 +239,7 @@ pub fn read_key_id(id_or_path: &str) -> Result<KeyId, Error> {
 }
 
 /// Reads an Ed25519 public key: SubjectPublicKeyInfo in PEM (RFC 8410), as `openssl pkey -pubout` writes it.
-pub fn read_public_key(path: &Path) -> Result<VerifyingKey, Error> {
+pub(crate) fn read_public_key(path: &Path) -> Result<VerifyingKey, Error> {
     let invalid_file = |problem: String| Error::File {
         path: path.to_owned(),
         expected: "an Ed25519 public key in PEM",

@@ -77,7 +77,7 @@ impl Cluster {
     }
 
     /// The cluster as it was in `epoch`; `None` if there is no such epoch.
-    pub fn at(&self, epoch: u32) -> Option<Self> {
+    pub(crate) fn at(&self, epoch: u32) -> Option<Self> {
         Some(Self {
             trust: self.trust.at(epoch)?,
             operator: self.operator.clone(),
@@ -180,7 +180,7 @@ impl Cluster {
 /// # Errors
 ///
 /// If a member's address is invalid.
-pub async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
+pub(crate) async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
     Ok(Client::new(trust, client::Options::default())?.latest_trust().await)
 }
 

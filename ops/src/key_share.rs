@@ -152,7 +152,7 @@ impl LocalServerKeyShare {
     /// # Errors
     ///
     /// If the node's files are inconsistent.
-    pub fn open(config: &Path, timeout: Duration) -> Result<Self, Error> {
+    pub(crate) fn open(config: &Path, timeout: Duration) -> Result<Self, Error> {
         Self::with_settings(Config::load_from_outside(config).map_err(settings::Error::from)?, timeout)
     }
 

@@ -19,7 +19,7 @@ use crate::settings::{self, Error};
 
 /// A server's stage in its lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LifecycleStage {
+pub(crate) enum LifecycleStage {
     /// Waiting for its epoch to start.
     Joining,
     /// It has a share, or should have one.
@@ -30,7 +30,7 @@ pub enum LifecycleStage {
 
 /// A member's server of one epoch on this machine.
 #[derive(Clone, Debug)]
-pub struct LocalServer {
+pub(crate) struct LocalServer {
     /// The path of its configuration file.
     pub path: PathBuf,
     pub stage: LifecycleStage,
@@ -38,7 +38,7 @@ pub struct LocalServer {
 
 /// The server with this configuration and those of later epochs, oldest first. An unreadable configuration is still
 /// listed, so that the caller can report the error.
-pub fn all(config: &Path) -> Vec<LocalServer> {
+pub(crate) fn all(config: &Path) -> Vec<LocalServer> {
     let Ok(member) = Config::load_from_outside(config) else {
         return vec![LocalServer { path: config.to_owned(), stage: LifecycleStage::Serving }];
     };

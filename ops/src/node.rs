@@ -52,7 +52,7 @@ pub const CONFIG: &str = "fairpostd.toml";
 /// The name of a node's card.
 pub const CARD: &str = "node.card";
 /// The name of the approved change by which a node joins.
-pub const CHANGE: &str = "cluster.change";
+pub(crate) const CHANGE: &str = "cluster.change";
 /// The name of the trust file from before that change.
 const PREVIOUS_TRUST_FILE: &str = "before.trust";
 

@@ -47,7 +47,7 @@ impl Error {
 /// # Errors
 ///
 /// If it would not.
-pub fn validate(path: &Path) -> Result<Config, Error> {
+pub(crate) fn validate(path: &Path) -> Result<Config, Error> {
     check(Config::load_from_outside(path).map_err(settings::Error::from)?)
 }
 

@@ -66,7 +66,7 @@ pub enum Error {
 /// # Errors
 ///
 /// If a file is none of these, or the files do not match.
-pub fn read_all(paths: &[PathBuf], cluster: ClusterId) -> Result<Option<ApprovedRevocation>, Error> {
+pub(crate) fn read_all(paths: &[PathBuf], cluster: ClusterId) -> Result<Option<ApprovedRevocation>, Error> {
     combine(paths, cluster, &[])
 }
 

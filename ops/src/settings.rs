@@ -313,7 +313,7 @@ pub(crate) fn find_member_and_key<'m>(
 /// # Errors
 ///
 /// If its files can't be read.
-pub fn own_trust(config: &Config) -> Result<Trust, Error> {
+pub(crate) fn own_trust(config: &Config) -> Result<Trust, Error> {
     let trust = read_trust(&config.trust)?;
     Ok(epoch_files::at_own_epoch(&config.data, trust).map_err(joining::Error::from)?)
 }

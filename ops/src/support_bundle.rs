@@ -41,7 +41,7 @@ use crate::settings::{self, Settings};
 use crate::status::{self, probe};
 use crate::{cert, doctor, local_servers, misbehavior};
 
-pub use redaction::RedactionRules;
+pub(crate) use redaction::RedactionRules;
 
 /// How many bytes from the end of each log are included.
 const MAX_LOG_BYTES: u64 = 4 << 20;

@@ -33,7 +33,7 @@ use crate::telemetry::LocalStatus;
 const MAX_STEP_DOWN_DURATION: Duration = Duration::from_secs(600);
 const MAX_LOG_FILTER_BYTES: usize = 1024;
 
-pub struct AdminService {
+pub(crate) struct AdminService {
     /// Authenticates and authorizes callers.
     pub gate: Authenticator,
     /// This server's own components, from which its status is built.

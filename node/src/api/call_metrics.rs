@@ -101,14 +101,14 @@ const fn code_label(code: Code) -> &'static str {
 
 /// Counts the calls that go through it.
 #[derive(Clone)]
-pub struct CallMetricsLayer {
+pub(crate) struct CallMetricsLayer {
     methods: Arc<HashMap<String, Arc<MethodMetrics>>>,
     unknown_method: Arc<MethodMetrics>,
 }
 
 impl CallMetricsLayer {
     /// Registers the methods in these descriptors, each of which is an encoded `google.protobuf.FileDescriptorSet`.
-    pub fn new(descriptors: &[&[u8]]) -> Self {
+    pub(crate) fn new(descriptors: &[&[u8]]) -> Self {
         let mut methods = HashMap::new();
         // The descriptors are compiled into this program, so they always decode.
         let sets = descriptors.iter().filter_map(|bytes| FileDescriptorSet::decode(*bytes).ok());
@@ -141,7 +141,7 @@ impl<S> Layer<S> for CallMetricsLayer {
 }
 
 #[derive(Clone)]
-pub struct CallMetricsService<S> {
+pub(crate) struct CallMetricsService<S> {
     service: S,
     layer: CallMetricsLayer,
 }

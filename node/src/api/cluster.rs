@@ -12,7 +12,7 @@ use tonic::{Request, Response};
 use super::error::GrpcResult;
 use crate::host::clock;
 
-pub struct ClusterService {
+pub(crate) struct ClusterService {
     pub name: String,
     /// The newest trust file that this node knows.
     pub trust: watch::Receiver<Arc<Trust>>,

@@ -8,7 +8,7 @@ use super::auth::{Authenticator, Reads};
 use super::error::GrpcResult;
 use crate::telemetry::LocalStatus;
 
-pub struct ConditionsService {
+pub(crate) struct ConditionsService {
     /// Authenticates and authorizes callers.
     pub gate: Authenticator,
     /// This server's own components, from which its status is built.

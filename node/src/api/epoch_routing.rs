@@ -35,7 +35,7 @@ use crate::reconfiguration::joining::JoiningServer;
 use crate::telemetry::{Acknowledgements, Gauges};
 
 /// The services of a running epoch's engine.
-pub struct GrpcServicesOfEpoch {
+pub(crate) struct GrpcServicesOfEpoch {
     pub port: u16,
     /// Authenticates and authorizes callers.
     pub gate: Authenticator,
@@ -53,14 +53,14 @@ pub struct GrpcServicesOfEpoch {
 }
 
 impl GrpcServicesOfEpoch {
-    pub fn epoch(&self) -> u32 {
+    pub(crate) fn epoch(&self) -> u32 {
         self.contact.view.epoch()
     }
 }
 
 /// An epoch that has not started on this server yet.
 #[derive(Clone)]
-pub struct PendingEpoch {
+pub(crate) struct PendingEpoch {
     pub port: u16,
     /// Authenticates and authorizes callers.
     pub gate: Authenticator,
@@ -72,7 +72,7 @@ pub struct PendingEpoch {
 
 /// Clones share the same state.
 #[derive(Clone, Default)]
-pub struct EpochRoutingTable(Arc<RwLock<RoutingState>>);
+pub(crate) struct EpochRoutingTable(Arc<RwLock<RoutingState>>);
 
 #[derive(Default)]
 struct RoutingState {
@@ -98,32 +98,32 @@ pub(super) fn named_epoch(headers: &http::HeaderMap) -> Result<Option<u32>, Stat
 }
 
 impl EpochRoutingTable {
-    pub fn add(&self, engine: Arc<GrpcServicesOfEpoch>) {
+    pub(crate) fn add(&self, engine: Arc<GrpcServicesOfEpoch>) {
         self.0.write().engines.insert(engine.epoch(), engine);
     }
 
-    pub fn remove(&self, epoch: u32) {
+    pub(crate) fn remove(&self, epoch: u32) {
         self.0.write().engines.remove(&epoch);
     }
 
-    pub fn set_pending(&self, pending: Option<PendingEpoch>) {
+    pub(crate) fn set_pending(&self, pending: Option<PendingEpoch>) {
         self.0.write().pending = pending;
     }
 
-    pub fn pending(&self) -> Option<PendingEpoch> {
+    pub(crate) fn pending(&self) -> Option<PendingEpoch> {
         self.0.read().pending.clone()
     }
 
-    pub fn get(&self, epoch: u32) -> Option<Arc<GrpcServicesOfEpoch>> {
+    pub(crate) fn get(&self, epoch: u32) -> Option<Arc<GrpcServicesOfEpoch>> {
         self.0.read().engines.get(&epoch).cloned()
     }
 
-    pub fn newest(&self) -> Option<Arc<GrpcServicesOfEpoch>> {
+    pub(crate) fn newest(&self) -> Option<Arc<GrpcServicesOfEpoch>> {
         self.0.read().engines.values().next_back().cloned()
     }
 
     /// All running engines, newest first.
-    pub fn all(&self) -> Vec<Arc<GrpcServicesOfEpoch>> {
+    pub(crate) fn all(&self) -> Vec<Arc<GrpcServicesOfEpoch>> {
         self.0.read().engines.values().rev().cloned().collect()
     }
 
@@ -161,12 +161,12 @@ impl EpochRoutingTable {
     }
 
     /// A service with the name of `S`, which passes each call to its engine.
-    pub fn service<S>(&self) -> PerEpochService<S> {
+    pub(crate) fn service<S>(&self) -> PerEpochService<S> {
         PerEpochService(self.clone(), PhantomData)
     }
 }
 
-pub struct PerEpochService<S>(EpochRoutingTable, PhantomData<fn() -> S>);
+pub(crate) struct PerEpochService<S>(EpochRoutingTable, PhantomData<fn() -> S>);
 
 impl<S> Clone for PerEpochService<S> {
     fn clone(&self) -> Self {

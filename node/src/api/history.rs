@@ -29,7 +29,7 @@ const MAX_EXPORTS_PER_CALLER: usize = 2;
 const MAX_CONCURRENT_EXPORTS: usize = 16;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub struct HistoryService {
+pub(crate) struct HistoryService {
     /// Admits former members too: they learn here that they may erase their shares.
     authenticator: Authenticator,
     history: history_replication::HistoryReplicator,
@@ -38,7 +38,7 @@ pub struct HistoryService {
 }
 
 impl HistoryService {
-    pub fn new(
+    pub(crate) fn new(
         authenticator: Authenticator,
         history: history_replication::HistoryReplicator,
         shutdown: watch::Receiver<bool>,

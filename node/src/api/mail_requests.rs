@@ -2,7 +2,7 @@
 
 mod compare_peer_responses;
 pub mod epoch_router;
-pub mod load_shedding;
+pub(crate) mod load_shedding;
 mod request_forwarding;
 mod verify_peer_responses;
 
@@ -45,7 +45,7 @@ use crate::store::VerifiedThresholdSignature;
 /// The minimum time before its deadline at which a receipt becomes urgent: longer than the SDK retries.
 const MIN_URGENCY_PERIOD: ids::Span = ids::Span::from_seconds(60);
 
-pub struct MailRequestService {
+pub(crate) struct MailRequestService {
     contact: RequestCoordinator,
     admission: Arc<Admission>,
     watchers: WatchStreamLimiter,
@@ -71,7 +71,7 @@ impl AdmittedRequest {
 
 impl MailRequestService {
     /// Requests whose callers set no deadline, or a later one, end after `max_request_timeout`.
-    pub fn new(
+    pub(crate) fn new(
         contact: RequestCoordinator,
         admission: Arc<Admission>,
         watchers: WatchStreamLimiter,

@@ -51,7 +51,7 @@ const REJECTION_REASONS: [&str; 33] = [
 ];
 
 /// Describes the metrics to the exporter, and initializes those whose labels are known to zero.
-pub fn describe() {
+pub(crate) fn describe() {
     super::call_metrics::describe();
     super::admission::concurrency_limit::describe();
     crate::coordinator::metrics::describe();
@@ -71,7 +71,7 @@ pub fn describe() {
 }
 
 /// Periodically updates the metrics of connections and queues. Never returns.
-pub async fn sample(
+pub(crate) async fn sample(
     connections: ConnectionCounts,
     in_flight_limiter: InFlightRequestLimiter,
     admission: std::sync::Arc<Admission>,

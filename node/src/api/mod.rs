@@ -19,28 +19,28 @@
 //! [`coordinator`] coordinates a party's request across the cluster, and [`watch`] streams its verdict.
 //! [`members`](crate::members) is the client side of calls to other members.
 
-pub mod admin;
-pub mod admission;
+pub(crate) mod admin;
+pub(crate) mod admission;
 mod alarms;
 pub mod audit;
-pub mod call_metrics;
-pub mod cluster;
-pub mod conditions;
-pub mod epoch_routing;
+pub(crate) mod call_metrics;
+pub(crate) mod cluster;
+pub(crate) mod conditions;
+pub(crate) mod epoch_routing;
 mod feature_level;
-pub mod history;
+pub(crate) mod history;
 mod http_body_observer;
 pub mod mail_requests;
-pub mod metrics;
+pub(crate) mod metrics;
 mod misbehavior;
-pub mod peer;
+pub(crate) mod peer;
 pub mod raft;
-pub mod reconfiguration;
+pub(crate) mod reconfiguration;
 mod revocation;
-pub mod revocation_status;
-pub mod signature_replication;
-pub mod storage;
-pub mod watch;
+pub(crate) mod revocation_status;
+pub(crate) mod signature_replication;
+pub(crate) mod storage;
+pub(crate) mod watch;
 
 pub use crate::coordinator::{self, leader_progress_probes};
 pub use crate::members::{auth, error};

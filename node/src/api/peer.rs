@@ -56,7 +56,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long a share may be waited for.
 const MAX_SHARE_WAIT: Duration = Duration::from_secs(5);
 
-pub struct PeerService {
+pub(crate) struct PeerService {
     /// Authenticates and authorizes callers.
     pub gate: Authenticator,
     /// Queues members fairly for signing shares and other slow work.
@@ -72,7 +72,7 @@ pub struct PeerService {
 
 impl PeerService {
     /// Creates the per-member concurrency limit for calls.
-    pub fn new_call_limit() -> Arc<ConcurrencyLimit<u16>> {
+    pub(crate) fn new_call_limit() -> Arc<ConcurrencyLimit<u16>> {
         ConcurrencyLimit::new(MAX_CALLS_PER_MEMBER, usize::MAX)
     }
 

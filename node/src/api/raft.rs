@@ -53,7 +53,7 @@ type RejectionLogThrottle = LogThrottle<(
     Option<Discriminant<RaftProtocolViolation>>,
 )>;
 
-pub struct RaftService {
+pub(crate) struct RaftService {
     authenticator: Authenticator,
     group: ClusterId,
     consensus: consensus::RaftHandle,
@@ -63,7 +63,7 @@ pub struct RaftService {
 
 impl RaftService {
     /// Passes members' messages for `group` to `consensus`, until `shutdown` becomes true.
-    pub fn new(
+    pub(crate) fn new(
         authenticator: Authenticator,
         group: ClusterId,
         consensus: consensus::RaftHandle,
@@ -228,7 +228,7 @@ impl RaftTransport {
     /// Sends snapshots over separate connections. Snapshot data that a member with a slow disk has not read yet uses up
     /// the HTTP/2 connection's flow-control window, which would block heartbeats.
     #[must_use]
-    pub fn with_snapshots_over(self, members: Vec<ConsensusClient<MemberChannel>>) -> Self {
+    pub(crate) fn with_snapshots_over(self, members: Vec<ConsensusClient<MemberChannel>>) -> Self {
         Self { snapshot_clients: members.into(), ..self }
     }
 
@@ -319,7 +319,7 @@ impl Transport for RaftTransport {
 }
 
 /// Lazily opened connections to these members, in the same order.
-pub fn connections(
+pub(crate) fn connections(
     members: &[cluster_config::Member],
     credentials: &Credentials,
 ) -> Result<Vec<ConsensusClient<MemberChannel>>, grpc_clients::Error> {

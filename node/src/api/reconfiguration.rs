@@ -42,7 +42,7 @@ const OTHER_BRANCH_MESSAGE: &str = "this cluster configuration does not continue
 /// An epoch that begins sooner than this starts its engine without delay.
 const STAGGERED_START_LEAD: Span = Span::from_seconds(10);
 
-pub struct ReconfigurationService {
+pub(crate) struct ReconfigurationService {
     /// Accepts every caller that any of this server's engines accepts.
     pub gate: Authenticator,
     pub engines: EpochRoutingTable,

@@ -9,7 +9,7 @@ use tonic::{Request, Response};
 use super::epoch_routing::{EpochRoutingTable, epoch_not_begun_error};
 use super::error::{self, GrpcResult};
 
-pub struct RevocationsService {
+pub(crate) struct RevocationsService {
     pub engines: EpochRoutingTable,
 }
 

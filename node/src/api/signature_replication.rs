@@ -25,7 +25,7 @@ const MAX_CALLS_PER_MEMBER: usize = 32;
 /// The retry delay for a member with too many concurrent calls.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub struct SignatureReplicationService {
+pub(crate) struct SignatureReplicationService {
     /// Authenticates and authorizes callers.
     pub gate: Authenticator,
     /// Queues clients fairly for the verification of their tokens.
@@ -38,7 +38,7 @@ pub struct SignatureReplicationService {
 
 impl SignatureReplicationService {
     /// Creates the per-member concurrency limit for calls.
-    pub fn new_call_limit() -> Arc<ConcurrencyLimit<u16>> {
+    pub(crate) fn new_call_limit() -> Arc<ConcurrencyLimit<u16>> {
         ConcurrencyLimit::new(MAX_CALLS_PER_MEMBER, usize::MAX)
     }
 

@@ -9,7 +9,7 @@ use super::auth::{Authenticator, Reads};
 use super::error::GrpcResult;
 use crate::scrub::Scrubber;
 
-pub struct StorageService {
+pub(crate) struct StorageService {
     /// Authenticates and authorizes callers.
     pub gate: Authenticator,
     /// This server's identity.

@@ -70,7 +70,7 @@ const DISCONNECT_DELAY: Duration = Duration::from_secs(10);
 /// A recipient without a certificate gets at most its party's limit, divided by this.
 const RECIPIENT_QUOTA_DIVISOR: usize = 32;
 
-pub struct WatchStreamLimiter {
+pub(crate) struct WatchStreamLimiter {
     contact: RequestCoordinator,
     window: ConcurrencyWindow,
     slots: WatchSlots,
@@ -78,7 +78,7 @@ pub struct WatchStreamLimiter {
 }
 
 impl WatchStreamLimiter {
-    pub fn new(
+    pub(crate) fn new(
         contact: RequestCoordinator,
         admission: &Admission,
         limits: &Limits,

@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// The prefix of a path that names a credential.
-pub const PREFIX: &str = "credential:";
+pub(crate) const PREFIX: &str = "credential:";
 /// The environment variable in which the service manager names the credentials directory.
 const DIR_ENV: &str = "CREDENTIALS_DIRECTORY";
 /// The directory in which systemd has a subdirectory with the credentials of each running unit.

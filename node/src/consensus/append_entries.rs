@@ -30,7 +30,7 @@ impl RaftHandle {
     /// # Errors
     ///
     /// If the message is refused, or Raft has stopped.
-    pub async fn append_entries(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
+    pub(crate) async fn append_entries(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (header, request) = MessageHeader::split(request)?;
         let mut request: AppendRequest = message::decode(request)?;
         message_filter::check_append(from, &request)
@@ -182,7 +182,7 @@ impl RaftHandle {
 
     /// Watches whether an elected leader has sent a message that contradicts the locally committed log, and no
     /// consistent one since.
-    pub fn watch_contradicted(&self) -> watch::Receiver<bool> {
+    pub(crate) fn watch_contradicted(&self) -> watch::Receiver<bool> {
         self.inner().log_conflict.subscribe()
     }
 
@@ -209,7 +209,7 @@ impl RaftHandle {
 
     /// Subscribes to the entries that leaders send, committed or not. Entries are dropped if the receiver lags. Only
     /// the first subscriber receives any.
-    pub fn watch_entries(&self) -> mpsc::Receiver<Bytes> {
+    pub(crate) fn watch_entries(&self) -> mpsc::Receiver<Bytes> {
         let (sender, entries) = mpsc::channel(ENTRY_CHANNEL_CAPACITY);
         let _ = self.inner().entry_subscriber.set(sender);
         entries
@@ -217,7 +217,7 @@ impl RaftHandle {
 
     /// Registers a callback for two different entries with the same term and sequence. Only the first call has an
     /// effect.
-    pub fn on_equivocation(&self, callback: EquivocationCallback) {
+    pub(crate) fn on_equivocation(&self, callback: EquivocationCallback) {
         let _ = self.inner().equivocation_callback.set(callback);
     }
 }

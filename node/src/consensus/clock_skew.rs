@@ -43,7 +43,7 @@ const MIN_LAG_DURATION: Duration = Duration::from_secs(2);
 
 /// How far clocks may differ, and how many must agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SkewPolicy {
+pub(crate) struct SkewPolicy {
     pub members: usize,
     /// How many members must vote for an entry.
     pub quorum: usize,
@@ -53,12 +53,12 @@ pub struct SkewPolicy {
 
 impl SkewPolicy {
     /// Accepts any clock.
-    pub const NONE: Self = Self { members: 1, quorum: 0, skew: Span::from_millis(u64::MAX) };
+    pub(crate) const NONE: Self = Self { members: 1, quorum: 0, skew: Span::from_millis(u64::MAX) };
 }
 
 /// Why this node must not lead just now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CannotLeadReason {
+pub(crate) enum CannotLeadReason {
     /// The local clock differs from too many other members' clocks.
     #[error(
         "this server's clock shows {now}, and differs from other members' clocks by more than {skew} ({}), so fewer \
@@ -117,7 +117,7 @@ struct ClockReading {
 
 /// This node's clock and the latest readings of the other members' clocks. Clones share state.
 #[derive(Clone)]
-pub struct ClockSkewTracker {
+pub(crate) struct ClockSkewTracker {
     clock: Clock,
     policy: SkewPolicy,
     readings: Arc<Mutex<BTreeMap<u64, ClockReading>>>,

@@ -75,7 +75,7 @@ impl RaftHandle {
     ///
     /// If the message is refused, this node is [`recovering`](Self::recovering) or was rolled back, or Raft has
     /// stopped.
-    pub async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
+    pub(crate) async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (header, request) = MessageHeader::split(request)?;
         let mut request: ElectionRequest = message::decode(request)?;
         message_filter::check_vote(from, &request)?;
@@ -128,7 +128,7 @@ impl RaftHandle {
     /// # Errors
     ///
     /// If the message is not a valid vote request, or Raft has stopped.
-    pub async fn pre_vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
+    pub(crate) async fn pre_vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (header, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
         message_filter::check_vote(from, &request)?;

@@ -20,7 +20,7 @@ use super::log_store::{Error, LogStore, is_equivocation};
 use super::types::Entry;
 
 /// Called with the headers of two different entries for the same term and sequence.
-pub type EquivocationCallback = Arc<dyn Fn([Signed<EntryHeader>; 2]) + Send + Sync>;
+pub(crate) type EquivocationCallback = Arc<dyn Fn([Signed<EntryHeader>; 2]) + Send + Sync>;
 
 /// Finds the first of these entries that conflicts with a stored or truncated entry of the same leader, and returns
 /// both headers.

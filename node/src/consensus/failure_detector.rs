@@ -211,7 +211,7 @@ impl RaftHandle {
     }
 
     /// The leader that this node follows, and its term; none if it leads itself or follows nobody.
-    pub fn followed_leader(&self) -> Option<(u64, u64)> {
+    pub(crate) fn followed_leader(&self) -> Option<(u64, u64)> {
         self.elected_leader().filter(|(leader, _)| *leader != self.id())
     }
 
@@ -223,13 +223,13 @@ impl RaftHandle {
     }
 
     /// How long a command may take before the leader is suspected.
-    pub fn progress_timeout(&self) -> Duration {
+    pub(crate) fn progress_timeout(&self) -> Duration {
         self.inner().failure_detector.0.suspicions.lock().progress_timeout(Instant::now())
     }
 
     /// Waits until this node has applied what is committed here now. Returns whether it had such a backlog, for which
     /// no leader is to blame.
-    pub async fn work_off_backlog(&self) -> bool {
+    pub(crate) async fn work_off_backlog(&self) -> bool {
         let Ok((_, committed)) = self.vote_and_committed().await else { return false };
         let mut metrics = self.raft().metrics();
         let is_behind = metrics.borrow().last_applied < committed;
@@ -242,7 +242,7 @@ impl RaftHandle {
     /// make progress until it has caught up, and another leader would restart the transfer. This cannot be abused to
     /// silence all members, because `f + 1` honest members of the checkpoint's quorum already have the snapshot's
     /// state.
-    pub fn suspect(&self, leader: u64, term: u64) {
+    pub(crate) fn suspect(&self, leader: u64, term: u64) {
         if !self.is_receiving_needed_snapshot() {
             self.raise_suspicion(leader, term, &"the leader makes no progress");
         }
@@ -270,23 +270,23 @@ impl RaftHandle {
     /// # Errors
     ///
     /// At the first invalid suspicion. Those before it are kept.
-    pub fn hear_suspicions(&self, suspicions: &[Vec<u8>]) -> Result<(), leader_suspicion::Error> {
+    pub(crate) fn hear_suspicions(&self, suspicions: &[Vec<u8>]) -> Result<(), leader_suspicion::Error> {
         self.inner().failure_detector.add_suspicions(suspicions, self.elected_leader())
     }
 
     /// The known suspicions for the current term and later ones, to be gossiped.
-    pub fn suspicions(&self) -> Vec<Bytes> {
+    pub(crate) fn suspicions(&self) -> Vec<Bytes> {
         self.inner().failure_detector.0.suspicions.lock().since_term(self.term())
     }
 
     /// Notifies the receiver of each new suspicion.
-    pub fn watch_suspicions(&self) -> watch::Receiver<()> {
+    pub(crate) fn watch_suspicions(&self) -> watch::Receiver<()> {
         self.inner().failure_detector.0.suspicion_notifier.subscribe()
     }
 
     /// Replaces the set of members that are convicted of misconduct and not cleared by an operator. They are not
     /// followed as leaders and get no vote, and their suspicions are ignored.
-    pub fn convict(&self, members: BTreeSet<u64>) {
+    pub(crate) fn convict(&self, members: BTreeSet<u64>) {
         self.inner().failure_detector.0.suspicions.lock().convict(members);
     }
 

@@ -68,7 +68,7 @@ fn describe_leader(leader: Option<&Leader>) -> String {
 
 /// Why a peer's message was not answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PeerMessageError {
+pub(crate) enum PeerMessageError {
     #[error("malformed message: {0}")]
     Malformed(#[from] codec::Error),
     /// The message filter has rejected the message.
@@ -100,7 +100,7 @@ pub enum PeerMessageError {
 
 /// A handle to this node's Raft instance. Clones share state.
 #[derive(Clone)]
-pub struct RaftHandle(Arc<SharedRaftState>);
+pub(crate) struct RaftHandle(Arc<SharedRaftState>);
 
 pub(super) struct SharedRaftState {
     pub(super) options: Options,
@@ -156,7 +156,7 @@ impl RaftHandle {
     }
 
     /// This node's index among the members.
-    pub fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.0.options.id
     }
 
@@ -166,7 +166,7 @@ impl RaftHandle {
     ///
     /// [`Error::NotLeader`], [`Error::Unavailable`], [`Error::TooLarge`] or [`Error::Fatal`]. After any but
     /// [`Error::TooLarge`] the entry may still be applied later: whoever proposes it again must recognize it.
-    pub async fn propose(&self, proposal: Bytes) -> Result<Bytes, Error> {
+    pub(crate) async fn propose(&self, proposal: Bytes) -> Result<Bytes, Error> {
         let started = Instant::now();
         let outcome = self.write(proposal).await;
         metrics::record_proposal(started.elapsed(), &outcome);
@@ -195,22 +195,22 @@ impl RaftHandle {
     }
 
     /// The maximum size of a proposal, in bytes.
-    pub fn proposal_bytes(&self) -> usize {
+    pub(crate) fn proposal_bytes(&self) -> usize {
         self.0.options.proposal_bytes
     }
 
     /// Who leads, as far as this node knows. It may have changed already.
-    pub fn leader(&self) -> Option<Leader> {
+    pub(crate) fn leader(&self) -> Option<Leader> {
         self.0.leader.borrow().clone()
     }
 
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.0.leader.borrow().as_ref().is_some_and(|leader| leader.id == self.0.options.id)
     }
 
     /// Why this node must not sign entries now, if so: its clock is wrong, it declines leadership, too many members
     /// suspect it, it was rolled back, or it reaches no majority. Call this immediately before signing.
-    pub fn cannot_lead_reason(&self) -> Option<CannotLeadReason> {
+    pub(crate) fn cannot_lead_reason(&self) -> Option<CannotLeadReason> {
         self.cannot_lead_reason_with(None)
     }
 
@@ -232,13 +232,13 @@ impl RaftHandle {
 
     /// Declines leadership for this duration, or until further notice if `None`. If this node leads, it transfers
     /// leadership.
-    pub fn decline_leadership(&self, duration: Option<Duration>) {
+    pub(crate) fn decline_leadership(&self, duration: Option<Duration>) {
         self.0
             .decline_leadership_until
             .send_replace(Some(duration.map(|duration| Instant::now() + duration)));
     }
 
-    pub fn allow_leadership(&self) {
+    pub(crate) fn allow_leadership(&self) {
         self.0.decline_leadership_until.send_replace(None);
     }
 
@@ -249,7 +249,7 @@ impl RaftHandle {
 
     /// Describes a problem with this node's clock or the leader's, as an alarm for operators. It says which clock is
     /// wrong if more than `f` others confirm that.
-    pub fn clock_problem(&self) -> Option<String> {
+    pub(crate) fn clock_problem(&self) -> Option<String> {
         let clocks = &self.0.clocks;
         let skew = self.0.options.agreement.skew;
         let leader = self.leader().map(|leader| leader.id);
@@ -282,12 +282,12 @@ impl RaftHandle {
     }
 
     /// Whether enough members' clocks differ from this node's to show that it is wrong.
-    pub fn is_clock_wrong(&self) -> bool {
+    pub(crate) fn is_clock_wrong(&self) -> bool {
         self.0.clocks.offsets_if_local_clock_wrong().is_some()
     }
 
     /// Watches for future leader changes. The value becomes `None` when Raft stops.
-    pub fn watch_leader(&self) -> watch::Receiver<Option<Leader>> {
+    pub(crate) fn watch_leader(&self) -> watch::Receiver<Option<Leader>> {
         let mut leader = self.0.leader.clone();
         // A clone would count all changes since the start as new.
         leader.mark_unchanged();
@@ -295,7 +295,7 @@ impl RaftHandle {
     }
 
     /// Waits until Raft stops, after a shutdown or a fatal error that requires a restart. Logs the reason.
-    pub async fn stopped(&self) {
+    pub(crate) async fn stopped(&self) {
         let mut leader = self.0.leader.clone();
         while leader.changed().await.is_ok() {}
         let metrics = self.0.raft.metrics();
@@ -306,18 +306,18 @@ impl RaftHandle {
 
     /// Whether this leader has heard from the member recently. `None` if this node does not lead, or is sending a
     /// snapshot, whose receiver may be silent meanwhile.
-    pub fn hears(&self, member: u64) -> Option<bool> {
+    pub(crate) fn hears(&self, member: u64) -> Option<bool> {
         let is_observable = self.is_leader() && self.0.outgoing_snapshots.bytes_in_flight().is_none();
         is_observable.then(|| self.0.clocks.offset_millis(member).is_some())
     }
 
     /// The transport error of the last message to `member`, if it failed.
-    pub fn failure(&self, member: u64) -> Option<String> {
+    pub(crate) fn failure(&self, member: u64) -> Option<String> {
         self.0.peer_errors.lock().get(&member).cloned()
     }
 
     /// Waits up to `max_wait` until every entry now in the log is applied or truncated. Returns whether that happened.
-    pub async fn has_applied_all(&self, max_wait: Duration) -> bool {
+    pub(crate) async fn has_applied_all(&self, max_wait: Duration) -> bool {
         let last_index = self.0.raft.metrics().borrow().last_log_index;
         let is_applied = |metrics: &RaftMetrics<u64, Member>| {
             let applied = metrics.last_applied.map(|applied| applied.index);
@@ -333,17 +333,14 @@ impl RaftHandle {
 
     /// Whether Raft responds within an election timeout. It is probed because its metrics may still look healthy after
     /// a fatal error.
-    pub async fn is_healthy(&self) -> bool {
+    pub(crate) async fn is_healthy(&self) -> bool {
         let probe = timeout(self.0.options.election_max, self.read_state(|_| ())).await;
         matches!(probe, Ok(Ok(())))
     }
 
     /// When this node appended the entry that is now at `index`.
-    ///
-    /// # Errors
-    ///
-    /// As [`LogStore::first_seen`].
-    pub fn first_seen(&self, index: u64) -> Result<Option<Timestamp>, log_store::Error> {
+    #[cfg(test)]
+    pub(crate) fn first_seen(&self, index: u64) -> Result<Option<Timestamp>, log_store::Error> {
         self.0.log.first_seen(index)
     }
 
@@ -353,7 +350,7 @@ impl RaftHandle {
     /// # Errors
     ///
     /// [`Error::Members`] if this node is not among them, or [`Error::Fatal`].
-    pub async fn initialize(&self, members: BTreeMap<u64, Member>) -> Result<(), Error> {
+    pub(crate) async fn initialize(&self, members: BTreeMap<u64, Member>) -> Result<(), Error> {
         // Check first, or openraft would log an error at every restart.
         let is_initialized =
             self.0.raft.is_initialized().await.map_err(|error| Error::Fatal(error.to_string()))?;
@@ -370,7 +367,7 @@ impl RaftHandle {
     }
 
     /// Stops Raft on this node, and returns when it has stopped.
-    pub async fn shutdown(&self) {
+    pub(crate) async fn shutdown(&self) {
         // The shutdown fails only if Raft's task has panicked, and then it has stopped anyway.
         let _ = self.0.raft.shutdown().await;
     }
@@ -402,7 +399,7 @@ impl RaftHandle {
 
     /// Why this node neither votes in elections nor leads, if so: its ledger was lost, and it may have forgotten
     /// entries that it acknowledged.
-    pub fn recovering(&self) -> Option<String> {
+    pub(crate) fn recovering(&self) -> Option<String> {
         let recovery_target = *self.0.recovery_target.borrow();
         recovery_target.map(|recovery_target| {
             let applied = self.status().applied_index;
@@ -415,7 +412,7 @@ impl RaftHandle {
     }
 
     /// Why this node no longer votes in elections, if its Raft log was rolled back or lost.
-    pub fn barred(&self) -> Option<String> {
+    pub(crate) fn barred(&self) -> Option<String> {
         let reason =
             "its Raft log was rolled back or lost, including its election votes, so it no longer votes";
         self.0.log.is_rolled_back().then(|| reason.to_owned())

@@ -52,7 +52,7 @@ use super::types::{Member, Vote};
 
 /// Why a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LeaderTransferError {
+pub(crate) enum LeaderTransferError {
     #[error("this server is not the leader")]
     NotLeader,
     /// The members that were asked declined or did not answer.
@@ -144,7 +144,7 @@ impl RaftHandle {
     /// # Errors
     ///
     /// If this node does not lead, or `to` does not accept leadership.
-    pub async fn step_down(
+    pub(crate) async fn step_down(
         &self,
         duration: Duration,
         to: Option<u64>,
@@ -165,7 +165,7 @@ impl RaftHandle {
     }
 
     /// Gives up leadership before a shutdown. Returns when another member leads, or nobody has accepted.
-    pub async fn retire(&self) {
+    pub(crate) async fn retire(&self) {
         self.decline_leadership(None);
         let _ = self.transfer_if_declining().await;
     }
@@ -288,7 +288,7 @@ impl RaftHandle {
     /// # Errors
     ///
     /// If this node cannot accept leadership, or Raft has stopped.
-    pub async fn take_lead(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
+    pub(crate) async fn take_lead(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (header, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
         message_filter::check_transfer_request(from, &request)?;

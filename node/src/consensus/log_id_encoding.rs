@@ -8,7 +8,7 @@ use super::types::LogId;
 const ERA_SHIFT: u32 = 36;
 
 /// The era of a term or an index.
-pub const fn of(number: u64) -> u64 {
+pub(crate) const fn of(number: u64) -> u64 {
     number >> ERA_SHIFT
 }
 

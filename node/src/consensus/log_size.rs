@@ -31,7 +31,7 @@ impl LogRetention {
     /// Shortens the retention so that no entry outlasts the view's retention period, because entries contain what
     /// people signed.
     #[must_use]
-    pub fn within(self, retention: Span) -> Self {
+    pub(crate) fn within(self, retention: Span) -> Self {
         Self { time: self.time.min(Duration::from_millis(retention.millis() / 2)), ..self }
     }
 }

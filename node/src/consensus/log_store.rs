@@ -175,7 +175,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or the stored data is damaged.
-    pub fn is_new(&self) -> Result<bool, Error> {
+    pub(crate) fn is_new(&self) -> Result<bool, Error> {
         Ok(self.meta::<Vote>(VOTE_KEY)?.is_none())
     }
 
@@ -204,7 +204,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn forget(&self) -> Result<(), Error> {
+    pub(crate) async fn forget(&self) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(META, LOG_REPLACED_KEY, vec![1]);
         self.writer.write(ops, Durability::Synced).await?;
@@ -215,13 +215,13 @@ impl LogStore {
     /// Marks this log as an old copy or another node's: it may lack election votes that this node granted, and entries
     /// that it acknowledged. From now on the node neither votes nor runs in elections, but may follow. The mark is in
     /// memory only; the caller must persist it.
-    pub fn mark_rolled_back(&self) {
+    pub(crate) fn mark_rolled_back(&self) {
         if self.rolled_back.send_if_modified(|rolled_back| !std::mem::replace(rolled_back, true)) {
             warn!("this server's Raft log was rolled back or lost: it neither votes nor runs in elections");
         }
     }
 
-    pub fn is_rolled_back(&self) -> bool {
+    pub(crate) fn is_rolled_back(&self) -> bool {
         *self.rolled_back.borrow()
     }
 
@@ -240,7 +240,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or the stored data is damaged.
-    pub fn first_seen(&self, index: u64) -> Result<Option<Timestamp>, Error> {
+    pub(crate) fn first_seen(&self, index: u64) -> Result<Option<Timestamp>, Error> {
         let Some(value) = self.db.get(ENTRIES, index.to_be_bytes())? else { return Ok(None) };
         read_arrival_time(index, value).map(Some)
     }

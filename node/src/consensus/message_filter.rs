@@ -68,7 +68,7 @@ pub(crate) const MAX_BYTES_AFTER_CHECKPOINT: u64 = 1 << 30;
 
 /// The rule that a message breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RaftProtocolViolation {
+pub(crate) enum RaftProtocolViolation {
     #[error("node {found} sent a message in the name of node {expected}")]
     NotTheSender { expected: u64, found: u64 },
     #[error(

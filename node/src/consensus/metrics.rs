@@ -65,7 +65,7 @@ pub(super) fn record_round_trip(member: &str, elapsed: Duration) {
 impl RaftHandle {
     /// Registers the other members' metrics so that they are exported from the start, and sets the gauge of the allowed
     /// clock skew.
-    pub fn expect<'a>(&self, others: impl Iterator<Item = &'a str>) {
+    pub(crate) fn expect<'a>(&self, others: impl Iterator<Item = &'a str>) {
         for member in others {
             let _ = histogram!("fairpost_peer_rtt_seconds", "member" => member.to_owned());
         }
@@ -74,7 +74,7 @@ impl RaftHandle {
     }
 
     /// Updates the gauges. `others` are the IDs and names of all other members. An unknown clock offset is NaN.
-    pub fn sample<'a>(&self, others: impl Iterator<Item = (u64, &'a str)>) {
+    pub(crate) fn sample<'a>(&self, others: impl Iterator<Item = (u64, &'a str)>) {
         let status = self.status();
         gauge!("fairpost_leading").set(if self.is_leader() { 1.0 } else { 0.0 });
         gauge!("fairpost_term").set(status.term as f64);
@@ -92,7 +92,7 @@ impl RaftHandle {
     }
 }
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_gauge!("fairpost_log_bytes", "Approximate size of the Raft log, in bytes.");
     describe_gauge!("fairpost_log_purged_index", "Index of the last entry that was purged from Raft's log.");
     describe_gauge!("fairpost_log_last_index", "Index of the last entry in Raft's log.");

@@ -50,7 +50,7 @@ use super::transport::{Error, Transport};
 use super::types::{LogId, Member, TypeConfig, Vote};
 
 /// The largest chunk of a snapshot.
-pub const CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
 /// How long a receiver of a snapshot may take for a chunk, or for its answer at the end.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);

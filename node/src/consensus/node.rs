@@ -26,7 +26,7 @@ use super::{elections, step_down};
 
 /// How this node takes part in Raft.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Options {
+pub(crate) struct Options {
     /// This node's index among the members. It never changes.
     pub id: u64,
     /// The heartbeat interval, which is also the timeout for a response.
@@ -47,7 +47,7 @@ pub struct Options {
 
 impl Options {
     /// The defaults for the node with this ID: a dead leader is replaced in about a second.
-    pub const fn new(id: u64) -> Self {
+    pub(crate) const fn new(id: u64) -> Self {
         Self {
             id,
             heartbeat: Duration::from_millis(100),
@@ -96,7 +96,7 @@ impl Options {
 /// # Errors
 ///
 /// [`Error::Options`], or [`Error::Fatal`] if what is on disk cannot be read.
-pub async fn start<M: ReplicatedStateMachine, T: Transport>(
+pub(crate) async fn start<M: ReplicatedStateMachine, T: Transport>(
     options: Options,
     voters: VoterSet,
     log: LogStore,

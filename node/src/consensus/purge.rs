@@ -45,7 +45,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const RAFT_STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lets another reader of this node's log prevent entries from being purged.
-pub trait PurgeLimit: Send + Sync + 'static {
+pub(crate) trait PurgeLimit: Send + Sync + 'static {
     /// The index of the first entry that is still needed.
     ///
     /// # Errors
@@ -54,13 +54,13 @@ pub trait PurgeLimit: Send + Sync + 'static {
     fn needed(&self) -> Result<u64, String>;
 }
 
-pub struct Options {
+pub(crate) struct Options {
     pub consensus: RaftHandle,
     /// Reports the first entry that other components still need.
     pub needed: Arc<dyn PurgeLimit>,
 }
 
-pub struct LogCompactionTask {
+pub(crate) struct LogCompactionTask {
     options: Options,
     /// The members that have received a snapshot and are catching up.
     catching_up: BTreeMap<u64, CatchUpProgress>,
@@ -99,11 +99,11 @@ enum PurgeOutcome {
 }
 
 impl LogCompactionTask {
-    pub const fn new(options: Options) -> Self {
+    pub(crate) const fn new(options: Options) -> Self {
         Self { options, catching_up: BTreeMap::new() }
     }
 
-    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         // A crash may have come between the last purge and the removal of its files.
         let log = self.options.consensus.inner().log.clone();
         if let Some(last_purged) = log.first_retained_index().ok().and_then(|first| first.checked_sub(1)) {

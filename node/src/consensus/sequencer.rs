@@ -41,7 +41,7 @@ use super::{RaftHandle as Raft, metrics};
 use crate::host::clock;
 use crate::host::trace_spans::TARGET;
 use crate::store::Ledger;
-pub use fair_queue::QueuePermit;
+pub(crate) use fair_queue::QueuePermit;
 use fair_queue::{FairQueue, MemberQuotas, QueuedCommandBatch};
 
 /// The longest pause after an entry, during which commands accumulate for the next one.
@@ -53,7 +53,7 @@ const MAX_HEADER_BYTES: usize = 4096;
 
 /// Why commands were not ordered here.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("this server is not the leader; {}", leader.map_or("no \
         leader is known".to_owned(), |leader| format!("member {leader} is the leader")))]
     NotLeader { leader: Option<u16> },
@@ -73,7 +73,7 @@ pub enum Error {
     Stopped,
 }
 
-pub struct Options {
+pub(crate) struct Options {
     pub view: Arc<View>,
     pub identity: Arc<IdentityKey>,
     pub ledger: Ledger,
@@ -85,7 +85,7 @@ pub struct Options {
 }
 
 #[derive(Clone)]
-pub struct SequencerHandle {
+pub(crate) struct SequencerHandle {
     raft: Raft,
     quotas: MemberQuotas,
     /// Bounded by the members' quotas.
@@ -93,7 +93,7 @@ pub struct SequencerHandle {
     proposal_lock: Arc<Mutex<()>>,
 }
 
-pub struct SequencerTask {
+pub(crate) struct SequencerTask {
     options: Options,
     queue: mpsc::UnboundedReceiver<QueuedCommandBatch>,
     fair_queue: FairQueue,
@@ -135,7 +135,7 @@ impl Pacing {
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl SequencerTask {
-    pub fn new(options: Options) -> (Self, SequencerHandle) {
+    pub(crate) fn new(options: Options) -> (Self, SequencerHandle) {
         let (sender, queue) = mpsc::unbounded_channel();
         let quotas = MemberQuotas::new(options.view.members().len());
         let proposal_lock = Arc::default();
@@ -157,7 +157,7 @@ impl SequencerTask {
         )
     }
 
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut pacing = Pacing { min_commit_time: Duration::MAX };
         while self.receive_calls().await {
             let guard = Arc::clone(&self.proposal_lock).lock_owned().await;
@@ -303,23 +303,23 @@ impl From<super::Error> for Error {
 
 impl SequencerHandle {
     /// Orders and applies this node's own commands. Returns the result of each.
-    pub async fn order(&self, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
+    pub(crate) async fn order(&self, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
         let own_id = u16::try_from(self.raft.id()).map_err(|_| Error::Full)?;
         self.order_in(self.reserve_quota(own_id, &commands)?, commands).await
     }
 
     /// Pauses the sequencer: while the guard is held, no entry of this node is in flight.
-    pub async fn pause(&self) -> MutexGuard<'_, ()> {
+    pub(crate) async fn pause(&self) -> MutexGuard<'_, ()> {
         self.proposal_lock.lock().await
     }
 
     /// Reserves quota for commands that a member has submitted. Call this before doing any more work on them.
-    pub fn reserve_quota(&self, member: u16, commands: &[Command]) -> Result<QueuePermit, Error> {
+    pub(crate) fn reserve_quota(&self, member: u16, commands: &[Command]) -> Result<QueuePermit, Error> {
         self.quotas.reserve(member, commands)
     }
 
     /// Orders and applies the commands for which `permit` was reserved. Returns the result of each.
-    pub async fn order_in(
+    pub(crate) async fn order_in(
         &self,
         permit: QueuePermit,
         commands: Vec<Command>,

@@ -55,7 +55,7 @@ const MAX_GRANTS: u64 = 64;
 const MIN_GRANT_BYTES: u64 = 5;
 
 #[derive(Clone)]
-pub struct VoterSet {
+pub(crate) struct VoterSet {
     cluster: ClusterId,
     epoch: u32,
     identity: Arc<IdentityKey>,
@@ -71,7 +71,7 @@ struct Voter {
 
 impl VoterSet {
     /// The members of a view, by index. `identity` is this node's identity key.
-    pub fn new(view: &View, identity: Arc<IdentityKey>) -> Self {
+    pub(crate) fn new(view: &View, identity: Arc<IdentityKey>) -> Self {
         Self {
             cluster: view.cluster(),
             epoch: view.epoch(),
@@ -82,7 +82,7 @@ impl VoterSet {
     }
 
     /// The members of a proposal, which replicate the log of its key ceremony. Its digest serves as the cluster ID.
-    pub fn of_proposal(proposal: &Proposal, identity: Arc<IdentityKey>) -> Self {
+    pub(crate) fn of_proposal(proposal: &Proposal, identity: Arc<IdentityKey>) -> Self {
         Self {
             cluster: ClusterId::new(*proposal.digest().as_bytes()),
             epoch: 0,
@@ -93,7 +93,7 @@ impl VoterSet {
     }
 
     /// The members by Raft node ID.
-    pub fn members(&self) -> BTreeMap<u64, Member> {
+    pub(crate) fn members(&self) -> BTreeMap<u64, Member> {
         self.voters.iter().map(|(id, voter)| (*id, voter.member.clone())).collect()
     }
 

@@ -50,7 +50,7 @@ const DIGEST_BYTES: usize = 32;
 
 /// Why a snapshot stream is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("{problem} (in part {part} of the snapshot, at byte {at})")]
     At {
         at: u64,

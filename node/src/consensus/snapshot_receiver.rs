@@ -29,7 +29,7 @@ const NEXT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 impl RaftHandle {
     /// Describes how much of a snapshot this node already has, for the leader that is about to send one.
     #[must_use]
-    pub fn held(&self) -> Bytes {
+    pub(crate) fn held(&self) -> Bytes {
         self.inner().snapshot_stager.held()
     }
 
@@ -40,7 +40,7 @@ impl RaftHandle {
     ///
     /// If the snapshot is refused, damaged or incomplete, or Raft has stopped. All but the last leave this node
     /// unchanged.
-    pub async fn install_snapshot<S, E>(&self, from: u64, chunks: S) -> Result<Bytes, PeerMessageError>
+    pub(crate) async fn install_snapshot<S, E>(&self, from: u64, chunks: S) -> Result<Bytes, PeerMessageError>
     where
         S: Stream<Item = Result<Bytes, E>> + Send,
         E: std::fmt::Display,
@@ -179,7 +179,7 @@ impl RaftHandle {
 
     /// Whether this node has all the data that others may need from it to make progress: it is neither restoring a lost
     /// ledger nor receiving a snapshot.
-    pub fn has_all(&self) -> bool {
+    pub(crate) fn has_all(&self) -> bool {
         self.recovering().is_none() && !self.is_receiving_needed_snapshot()
     }
 

@@ -56,7 +56,7 @@ impl AppliedPosition {
     /// # Errors
     ///
     /// If the position or the membership cannot be decoded.
-    pub fn index(&self) -> Result<u64, state_machine_trait::Error> {
+    pub(crate) fn index(&self) -> Result<u64, state_machine_trait::Error> {
         Ok(decode_position(self.clone())?.0.map_or(0, |position| position.index))
     }
 }

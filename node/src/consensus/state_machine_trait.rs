@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 /// A fatal state machine error. The node stops: it must not act on a state that it could not store.
 #[derive(Debug, thiserror::Error)]
 #[error("{doing}: {source}")]
-pub struct Error {
+pub(crate) struct Error {
     /// The operation that failed.
     pub doing: &'static str,
     pub source: Box<dyn std::error::Error + Send + Sync>,
@@ -18,14 +18,17 @@ pub struct Error {
 
 impl Error {
     /// Wraps the cause for which `operation` failed.
-    pub fn new(operation: &'static str, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+    pub(crate) fn new(
+        operation: &'static str,
+        source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Self {
         Self { doing: operation, source: source.into() }
     }
 }
 
 /// An entry that a majority has stored. Every node applies it at this index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommittedEntry {
+pub(crate) struct CommittedEntry {
     pub index: u64,
     /// What the leader proposed; `None` for Raft's internal entries.
     pub proposal: Option<Bytes>,
@@ -37,7 +40,7 @@ pub struct CommittedEntry {
 
 /// The state machine's applied position: opaque bytes, which it stores and returns unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AppliedPosition {
+pub(crate) struct AppliedPosition {
     /// The position of the last entry that was applied, if any was.
     pub position: Option<Bytes>,
     /// The last membership that was applied, if any was.
@@ -45,7 +48,7 @@ pub struct AppliedPosition {
 }
 
 /// Receives the records of a snapshot, in order.
-pub type RecordSink<'a> = dyn FnMut(&[u8]) -> Result<(), Error> + 'a;
+pub(crate) type RecordSink<'a> = dyn FnMut(&[u8]) -> Result<(), Error> + 'a;
 
 /// The source from which the sender reads a snapshot's records, possibly more than once.
 pub trait SnapshotSource: Send + Sync {
@@ -60,14 +63,14 @@ pub trait SnapshotSource: Send + Sync {
 
 /// A handle to the state after one entry, to be read later.
 #[derive(Clone)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     /// The applied position at that entry.
     pub applied: AppliedPosition,
     pub source: Arc<dyn SnapshotSource>,
 }
 
 /// The records of an incoming snapshot, in order. The sender may be Byzantine.
-pub struct SnapshotRecords {
+pub(crate) struct SnapshotRecords {
     records: mpsc::Receiver<Option<Bytes>>,
     needed_check: Arc<SnapshotStillNeededCheck>,
 }
@@ -90,7 +93,7 @@ impl SnapshotRecords {
     /// Declares that a quorum has signed the incoming snapshot. Until the transfer completes or fails, this node does
     /// not suspect the leader for lack of progress ([`RaftHandle::suspect`](super::RaftHandle::suspect)), provided that
     /// `is_still_needed` returns true: the same entries may also arrive through the log.
-    pub fn accept(&self, is_still_needed: impl Fn() -> bool + Send + Sync + 'static) {
+    pub(crate) fn accept(&self, is_still_needed: impl Fn() -> bool + Send + Sync + 'static) {
         // Only the first call has an effect.
         let _ = self.needed_check.set(Box::new(is_still_needed));
     }
@@ -105,7 +108,7 @@ impl SnapshotRecords {
     /// # Errors
     ///
     /// If the snapshot stream ended early.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         self.records.recv().await.ok_or_else(truncated_stream_error)
     }
 
@@ -114,7 +117,7 @@ impl SnapshotRecords {
     /// # Errors
     ///
     /// If the snapshot stream ended early.
-    pub fn blocking_next(&mut self) -> Result<Option<Bytes>, Error> {
+    pub(crate) fn blocking_next(&mut self) -> Result<Option<Bytes>, Error> {
         self.records.blocking_recv().ok_or_else(truncated_stream_error)
     }
 }
@@ -139,7 +142,7 @@ pub trait StagedSnapshot: Send + Sync {
 }
 
 /// The receiving side of snapshots, as a separate trait so that it can be used as a trait object.
-pub trait SnapshotStager: Send + Sync + 'static {
+pub(crate) trait SnapshotStager: Send + Sync + 'static {
     /// Describes, in the state machine's own encoding, what this node already has of any future snapshot. The sender
     /// may omit that part.
     fn held(&self) -> Bytes {
@@ -161,7 +164,7 @@ pub trait SnapshotStager: Send + Sync + 'static {
 /// Calls of [`apply`](ReplicatedStateMachine::apply) and [`StagedSnapshot::install`] are never concurrent. When a node
 /// starts, entries that were applied but lost with an unsynced write are applied once more, before
 /// [`start`](super::start) returns.
-pub trait ReplicatedStateMachine: SnapshotStager {
+pub(crate) trait ReplicatedStateMachine: SnapshotStager {
     /// Applies the entries in order, and returns one outcome for each, which is empty if `proposal` is `None`.
     ///
     /// An entry's effects and its position are written atomically. They need not be synced: the log has the entries,

@@ -13,7 +13,7 @@ use super::types::LogId;
 use super::{LogStore, RaftHandle, log_id_encoding};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RaftStatus {
+pub(crate) struct RaftStatus {
     /// leader, follower, candidate, learner or shutdown.
     pub role: &'static str,
     pub term: u64,
@@ -31,7 +31,7 @@ pub struct RaftStatus {
 
 /// The end of a peer's log or of a snapshot: see [`RaftHandle::locate`].
 #[derive(Debug)]
-pub struct PeerLogPosition {
+pub(crate) struct PeerLogPosition {
     log: LogStore,
     peer_last_log_id: LogId,
     /// The last entry that is committed locally.
@@ -42,7 +42,7 @@ pub struct PeerLogPosition {
 
 /// How a peer's log compares with the local one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PeerLogComparison {
+pub(crate) struct PeerLogComparison {
     /// Whether the peer's last entry is committed locally.
     pub committed: bool,
     /// Whether the logs have diverged: the peer can no longer get what it lacks, because it has a different entry at or
@@ -52,14 +52,14 @@ pub struct PeerLogComparison {
 
 impl PeerLogPosition {
     /// The index of the peer's last entry, if the local state machine has applied that far.
-    pub fn applied(&self) -> Option<u64> {
+    pub(crate) fn applied(&self) -> Option<u64> {
         (Some(self.peer_last_log_id) <= self.applied).then_some(self.peer_last_log_id.index)
     }
 
     /// Finds whether the peer's last entry is committed locally, and whether the logs have diverged (`parted`).
     /// `first_missing` is the index of the first locally applied entry that the peer lacks, if any. Blocking: it reads
     /// a whole entry, which may be megabytes.
-    pub fn compare(&self, first_missing: Option<u64>) -> PeerLogComparison {
+    pub(crate) fn compare(&self, first_missing: Option<u64>) -> PeerLogComparison {
         let local_id = self.log.log_id_at(self.peer_last_log_id.index);
         let local_id = local_id.inspect_err(|error| warn!(%error, "failed to read the Raft log")).ok();
         let committed = self.committed.filter(|committed| self.peer_last_log_id.index <= committed.index);
@@ -81,7 +81,7 @@ impl PeerLogPosition {
 
 impl RaftHandle {
     /// This node's role and log positions. Terms and indexes are relative to the start of the era.
-    pub fn status(&self) -> RaftStatus {
+    pub(crate) fn status(&self) -> RaftStatus {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow();
         let silent_leader = *self.inner().silent_leader.borrow();
@@ -106,7 +106,7 @@ impl RaftHandle {
 
     /// Whether this node believes that it leads, but no majority has answered it for longer than an election timeout.
     /// The others follow another leader by now, or soon will.
-    pub fn leads_without_quorum(&self) -> bool {
+    pub(crate) fn leads_without_quorum(&self) -> bool {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow();
         let timeout_millis = self.options().election_max.as_millis();
@@ -118,7 +118,7 @@ impl RaftHandle {
     /// `None` if the position is malformed, or Raft has stopped.
     ///
     /// [`AppliedPosition`]: super::state_machine_trait::AppliedPosition
-    pub async fn locate(&self, position: impl Into<Bytes>) -> Option<PeerLogPosition> {
+    pub(crate) async fn locate(&self, position: impl Into<Bytes>) -> Option<PeerLogPosition> {
         let end = LogId::decode(position).ok()?;
         let (_, committed) = self.vote_and_committed().await.ok()?;
         let applied = self.raft().metrics().borrow().last_applied;
@@ -131,12 +131,12 @@ impl RaftHandle {
         Ok(self.log().latest_entry_time(applied.map_or(0, |applied| applied.index.saturating_add(1)))?)
     }
 
-    pub fn term(&self) -> u64 {
+    pub(crate) fn term(&self) -> u64 {
         self.raft().metrics().borrow().current_term
     }
 
     /// Waits until the leader changes or is lost, for at most `max_wait`.
-    pub async fn leader_changed(&self, max_wait: Duration) {
+    pub(crate) async fn leader_changed(&self, max_wait: Duration) {
         let mut leader = self.watch_leader();
         // If Raft has stopped, the watch returns at once. Sleep then, so that a retrying caller does not spin.
         if let Ok(Err(_)) = timeout(max_wait, leader.changed()).await {

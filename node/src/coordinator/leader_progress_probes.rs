@@ -54,7 +54,7 @@ const MAX_PROBES_PER_MEMBER: usize = 4;
 
 /// This member's timed commands and probes. Clones share their state.
 #[derive(Clone)]
-pub struct LeaderProbes {
+pub(crate) struct LeaderProbes {
     /// This server's commands that are being timed, each with the signal that stops its timer.
     running_timers: Arc<Mutex<HashMap<Effect, Arc<Notify>>>>,
     /// First come, first served, so that a leader can't keep a command from its probe by delaying newer ones.
@@ -239,7 +239,7 @@ pub(super) fn is_rejected(
 
 /// Forwards suspicions to the other members as they arrive, and repeats them with exponential backoff in case some were
 /// missed.
-pub async fn pass_on(consensus: consensus::RaftHandle, peers: Arc<MemberClients>) {
+pub(crate) async fn pass_on(consensus: consensus::RaftHandle, peers: Arc<MemberClients>) {
     let broadcast = |suspicions| peers.suspect(SuspectRequest { suspicions, command: Vec::new() });
     leader_timeout::forward_suspicions(consensus, broadcast).await;
 }

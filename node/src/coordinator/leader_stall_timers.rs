@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 /// The timers of this node's pending commands. Clones share their state.
 #[derive(Clone, Default)]
-pub struct ProgressTimers {
+pub(crate) struct ProgressTimers {
     pending: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
 }
 

@@ -12,8 +12,8 @@
 mod command_effect;
 mod direct_fallback;
 mod leader_duty;
-pub mod leader_progress_probes;
-pub mod leader_stall_timers;
+pub(crate) mod leader_progress_probes;
+pub(crate) mod leader_stall_timers;
 pub(crate) mod metrics;
 
 use std::sync::Arc;
@@ -59,7 +59,7 @@ const LATE_TOKEN_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The key under which verified requests are counted against a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ClientQuotaKey {
+pub(crate) enum ClientQuotaKey {
     /// Requests from the holder of this key, which a CA has certified.
     Certified(KeyId),
     /// Requests from all recipients that the holder of this key has named, and that no CA has certified.
@@ -80,7 +80,7 @@ impl ClientQuotaKey {
 
 /// A party's request whose signatures have been verified.
 #[derive(Clone)]
-pub struct VerifiedRequest {
+pub(crate) struct VerifiedRequest {
     pub exchange: ExchangeId,
     pub nro: Signed<Nro>,
     pub party: ClientQuotaKey,
@@ -89,7 +89,7 @@ pub struct VerifiedRequest {
 }
 
 /// Verifies the NRO and the requester of an exchange in this view. `evidence` is what came with the request, if any.
-pub fn admit(
+pub(crate) fn admit(
     view: &View,
     method: Method,
     signed_request: &[u8],
@@ -111,7 +111,7 @@ fn revoked_certificate_error(certificate: Digest) -> Status {
 }
 
 #[derive(Clone)]
-pub struct RequestCoordinator {
+pub(crate) struct RequestCoordinator {
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub consensus: consensus::RaftHandle,
@@ -134,7 +134,7 @@ pub struct RequestCoordinator {
 
 impl RequestCoordinator {
     /// Verifies the NRO and the requester. `evidence` is what came with the request, if any.
-    pub fn admit(
+    pub(crate) fn admit(
         &self,
         method: Method,
         signed_request: &[u8],
@@ -148,7 +148,7 @@ impl RequestCoordinator {
     }
 
     /// Verifies the evidence for a verdict, and builds the command to submit.
-    pub fn build_command(
+    pub(crate) fn build_command(
         &self,
         request: &VerifiedRequest,
         verdict: Verdict,
@@ -187,7 +187,7 @@ impl RequestCoordinator {
 
     /// Drives a command that [`Self::build_command`] has verified to its verdict and token, or returns the existing
     /// verdict.
-    pub async fn decide(
+    pub(crate) async fn decide(
         &self,
         request: &VerifiedRequest,
         command: &ClientCommand,
@@ -214,14 +214,14 @@ impl RequestCoordinator {
     }
 
     /// Whether this node's ledger has a verdict for the exchange.
-    pub fn has_verdict(&self, exchange: &ExchangeId) -> Result<bool, Status> {
+    pub(crate) fn has_verdict(&self, exchange: &ExchangeId) -> Result<bool, Status> {
         Ok(self.ledger.standing(exchange).map_err(error::internal)?.is_some())
     }
 
     /// Whether this server may answer "undecided". It may not while it lacks entries that it once had, or when an
     /// earlier epoch may have released a token that this one has yet to reproduce. If a fork has removed a certified
     /// verdict, this starts to make its token for the caller's retry.
-    pub fn may_deny(&self, exchange: &ExchangeId) -> Result<(), Status> {
+    pub(crate) fn may_deny(&self, exchange: &ExchangeId) -> Result<(), Status> {
         let recovery_reason = self.consensus.recovering();
         let state = self.witness.engine(|engine| engine.state().clone());
         let reason_to_doubt = self
@@ -246,14 +246,18 @@ impl RequestCoordinator {
     }
 
     /// Whether the grace period has ended, by this node's clock.
-    pub fn is_due(&self, request: &VerifiedRequest) -> bool {
+    pub(crate) fn is_due(&self, request: &VerifiedRequest) -> bool {
         let expires = request.nro.payload().terms.expires;
         request.now >= expires.plus(self.view.parameters().grace)
     }
 
     /// Rejects early a receipt that every node would reject as too late, and records the arrival time of one that is
     /// close to its deadline.
-    pub async fn check_time(&self, request: &VerifiedRequest, command: &ClientCommand) -> Result<(), Status> {
+    pub(crate) async fn check_time(
+        &self,
+        request: &VerifiedRequest,
+        command: &ClientCommand,
+    ) -> Result<(), Status> {
         if command.verdict != Verdict::Released {
             return Ok(());
         }
@@ -273,7 +277,7 @@ impl RequestCoordinator {
     }
 
     /// How long before its deadline a receipt might be ordered too late.
-    pub fn near_millis(&self) -> u64 {
+    pub(crate) fn near_millis(&self) -> u64 {
         let parameters = self.view.parameters();
         parameters.skew.millis() * 2 + parameters.grace.millis()
     }
@@ -380,7 +384,7 @@ impl RequestCoordinator {
     }
 
     /// Waits until the verdict is certified, and returns it with its token.
-    pub async fn finish(
+    pub(crate) async fn finish(
         &self,
         exchange: &ExchangeId,
     ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {

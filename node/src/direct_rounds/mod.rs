@@ -88,7 +88,7 @@ struct Inner {
 
 /// One epoch's direct rounds. Clones share their state.
 #[derive(Clone)]
-pub struct DirectRounds(Arc<Inner>);
+pub(crate) struct DirectRounds(Arc<Inner>);
 
 impl DirectRounds {
     pub(crate) fn new(options: Options) -> Self {

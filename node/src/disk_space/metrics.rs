@@ -9,7 +9,7 @@ const SIZE_METRIC: &str = "fairpost_disk_size_bytes";
 const THRESHOLD_METRIC: &str = "fairpost_disk_mark_bytes";
 const DISK_FULL_METRIC: &str = "fairpost_disk_full";
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_gauge!(
         FREE_BYTES_METRIC,
         Unit::Bytes,

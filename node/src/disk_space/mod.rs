@@ -26,7 +26,7 @@
 //!   (`the_write_policy_has_hysteresis`).
 
 mod forecast;
-pub mod metrics;
+pub(crate) mod metrics;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -91,12 +91,12 @@ struct Inner {
 
 /// The current disk space and write policy. Clones share state.
 #[derive(Clone)]
-pub struct DiskSpaceHandle(Arc<Inner>);
+pub(crate) struct DiskSpaceHandle(Arc<Inner>);
 
 impl DiskSpaceHandle {
     /// Measures the free space, and releases most of the reserve if the databases need it. Call this before opening
     /// them.
-    pub fn begin(reserve: DiskReserve) -> Result<Self, store::Error> {
+    pub(crate) fn begin(reserve: DiskReserve) -> Result<Self, store::Error> {
         let space = reserve.space()?;
         if space.free < reserve.bytes() / 2 && reserve.kept() > 0 {
             warn!(
@@ -118,17 +118,17 @@ impl DiskSpaceHandle {
     }
 
     /// Reclaims the reserve before anything else can use the space. Call this once the databases are open.
-    pub fn reclaim_reserve(&self) -> Result<(), store::Error> {
+    pub(crate) fn reclaim_reserve(&self) -> Result<(), store::Error> {
         self.refresh().map(drop)
     }
 
     /// The writes that the node currently accepts.
-    pub fn write_policy(&self) -> LowDiskWritePolicy {
+    pub(crate) fn write_policy(&self) -> LowDiskWritePolicy {
         *self.0.write_policy.borrow()
     }
 
     /// Fails if there is too little space to accept new exchanges.
-    pub fn check(&self) -> Result<(), Status> {
+    pub(crate) fn check(&self) -> Result<(), Status> {
         match self.write_policy() {
             LowDiskWritePolicy::All => Ok(()),
             _ => Err(refusal::disk_full()),
@@ -136,7 +136,7 @@ impl DiskSpaceHandle {
     }
 
     /// Fails if there is too little space even to replicate what others have decided.
-    pub fn check_can_replicate(&self) -> Result<(), Status> {
+    pub(crate) fn check_can_replicate(&self) -> Result<(), Status> {
         match self.write_policy() {
             LowDiskWritePolicy::Nothing => Err(refusal::disk_full()),
             _ => Ok(()),
@@ -145,7 +145,7 @@ impl DiskSpaceHandle {
 
     /// The time until new exchanges are rejected, at the recent rate of growth. Zero if they already are, and `None` if
     /// the disk is not expected to fill soon.
-    pub fn full_in(&self) -> Option<Duration> {
+    pub(crate) fn full_in(&self) -> Option<Duration> {
         match self.write_policy() {
             LowDiskWritePolicy::All => self.0.forecast.lock().time_until(self.0.reserve.bytes() / 2),
             _ => Some(Duration::ZERO),
@@ -153,7 +153,7 @@ impl DiskSpaceHandle {
     }
 
     /// Whether there is enough of the reserve for another start, after a write has failed.
-    pub fn has_reserve(&self) -> bool {
+    pub(crate) fn has_reserve(&self) -> bool {
         self.0.reserve.kept() >= MIN_RESERVE_BYTES
     }
 
@@ -184,7 +184,7 @@ impl DiskSpaceHandle {
     }
 }
 
-pub struct DiskSpaceMonitor {
+pub(crate) struct DiskSpaceMonitor {
     pub space: DiskSpaceHandle,
     /// Used to give up leadership while space is low.
     pub consensus: consensus::RaftHandle,
@@ -199,7 +199,7 @@ pub struct DiskSpaceMonitor {
 }
 
 impl DiskSpaceMonitor {
-    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         if self.space.write_policy() != LowDiskWritePolicy::All {
             self.apply_policy(self.space.write_policy());
         }

@@ -29,7 +29,7 @@ use crate::store::{
 const BATCH_SIZE: usize = 1024;
 
 /// An epoch whose engine runs here.
-pub struct OpenDatabases {
+pub(crate) struct OpenDatabases {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
@@ -67,7 +67,7 @@ pub(crate) fn record_of_leaf(
 
 impl OpenDatabases {
     /// The epoch's data directory.
-    pub fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         self.log.path().parent().unwrap_or(Path::new("."))
     }
 
@@ -76,7 +76,7 @@ impl OpenDatabases {
         [self.log.clone(), self.ledger.database(), self.witness.stored_votes().0]
     }
 
-    pub fn database_paths(&self) -> [PathBuf; 3] {
+    pub(crate) fn database_paths(&self) -> [PathBuf; 3] {
         self.databases().map(|database| database.original_path())
     }
 

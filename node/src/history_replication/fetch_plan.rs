@@ -10,7 +10,7 @@ use crate::store::{ArchivedEpochMetadata, EpochImportStatus};
 
 /// For each of these members, whether it holds the epoch. A copy counts as still catching up if more than `faults`
 /// others have more verdicts, so no single member can make the others appear to lag.
-pub fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = bool> {
+pub(crate) fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = bool> {
     let is_archived = |holding: &Holding| holding.state() == HoldingState::Archived;
     holdings.iter().map(move |holding| {
         let larger_holdings =

@@ -10,14 +10,14 @@ use crate::store::{self, damage};
 
 impl HistoryReplicator {
     /// The verdict on this exchange, if a past epoch has one here.
-    pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+    pub(crate) fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         let lookup_result = self.store().map(|store| store.find(&self.trust(), exchange)).transpose();
         let best_record = lookup_result.inspect_err(|error| self.record_if_corrupt(error))?.flatten();
         self.improve_from_engines(exchange, best_record, true)
     }
 
     /// Like `find`, but a verdict of a past epoch yields to a better record in an epoch that still decides.
-    pub fn find_best(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+    pub(crate) fn find_best(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         self.find(exchange)?.map_or(Ok(None), |found| self.improve_from_engines(exchange, Some(found), false))
     }
 
@@ -41,7 +41,7 @@ impl HistoryReplicator {
     }
 
     /// Whether the store has a token of this exchange. It fails if the token may be in a part that was set aside.
-    pub fn has(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
+    pub(crate) fn has(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
         let lookup_result = self.store().map(|store| store.has(exchange)).transpose();
         let has_token = lookup_result.inspect_err(|error| self.record_if_corrupt(error))? == Some(true);
         if !has_token && (0..self.trust().view().epoch()).any(|epoch| self.has_lost_verdicts(epoch)) {
@@ -51,14 +51,8 @@ impl HistoryReplicator {
         Ok(has_token)
     }
 
-    /// Like `has`, but a token counts only with its quorum certificate.
-    pub fn has_certified(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
-        let is_certified = self.store().is_some_and(|store| store.has_certified(exchange).unwrap_or(false));
-        if is_certified { Ok(true) } else { self.has(exchange).map(|_| false) }
-    }
-
     /// Like `has`, but a token counts only in a [final](store::PastEpochStore::has_final_record) record.
-    pub fn has_final_record(
+    pub(crate) fn has_final_record(
         &self,
         exchange: &ExchangeId,
         previous_epoch: u32,
@@ -71,7 +65,7 @@ impl HistoryReplicator {
 
     /// Records `error` if it shows corruption in the store. Readers report their errors here, because the database
     /// itself notices only wrong checksums.
-    pub fn record_if_corrupt(&self, error: &store::Error) {
+    pub(crate) fn record_if_corrupt(&self, error: &store::Error) {
         if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(self.store_path())) {
             damage::note(error);
         }

@@ -50,7 +50,7 @@ impl HistoryReplicator {
     }
 
     /// The lost proofs of the running epoch and of the history together.
-    pub fn lost_proofs(&self) -> ProofLoss {
+    pub(crate) fn lost_proofs(&self) -> ProofLoss {
         let running_epoch_loss = self.current_engine().map(|engine| engine.copies.missing().lost);
         running_epoch_loss.unwrap_or_default().plus(self.lost_in_history())
     }

@@ -10,7 +10,7 @@ const EPOCHS_MISSING: &str = "fairpost_history_epochs_missing";
 const FEWEST_HOLDERS: &str = "fairpost_history_fewest_holders";
 const VERDICTS_TO_FETCH: &str = "fairpost_history_verdicts_to_fetch";
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_gauge!(EPOCHS_MISSING, "Past epochs of which this member has no complete copy.");
     describe_gauge!(
         FEWEST_HOLDERS,
@@ -24,13 +24,8 @@ pub fn describe() {
 }
 
 impl HistoryReplicator {
-    /// Sets the gauges.
-    pub fn sample(&self) {
-        self.sample_with(&|_| false);
-    }
-
-    /// Like `sample`. `is_accepted` tells whether a copy has what an acknowledged loss has left of its epoch.
-    pub(crate) fn sample_with(&self, is_accepted: &impl Fn(&Holding) -> bool) {
+    /// Sets the gauges. `is_accepted` tells whether a copy has what an acknowledged loss has left of its epoch.
+    pub(crate) fn sample(&self, is_accepted: &impl Fn(&Holding) -> bool) {
         let (own_holdings, quorum) = (self.holdings().epochs, self.trust().view().quorum());
         let missing_in_running = self.engines().last().map_or(0, |engine| engine.copies.missing().all);
         gauge!(signature_replication::metrics::PROOFS_MISSING)

@@ -37,7 +37,7 @@ mod fetch_plan;
 mod fetch_turns;
 mod lookup;
 mod lost_proofs;
-pub mod metrics;
+pub(crate) mod metrics;
 mod peers;
 mod repair;
 mod retention_time;
@@ -62,10 +62,11 @@ use tokio::sync::watch;
 use crate::host::proof_loss::ProofLoss;
 use crate::signing::unlogged_proofs::UnloggedProofs;
 use crate::store::{self, DamagedHistory, EpochImportStatus, MemoryBudget, damage};
-pub use archive_own_databases::OpenDatabases;
+pub(crate) use archive_own_databases::OpenDatabases;
 pub(crate) use archive_own_databases::{entry_of, record_of_leaf};
-pub use fetch_plan::{completeness, holders};
-pub use peers::Peer;
+pub use fetch_plan::completeness;
+pub(crate) use fetch_plan::holders;
+pub(crate) use peers::Peer;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -85,7 +86,7 @@ pub enum Error {
     NoRoom { free_mib: u64 },
 }
 
-pub struct Options {
+pub(crate) struct Options {
     pub name: String,
     /// The member's first data directory.
     pub data: PathBuf,
@@ -98,7 +99,7 @@ pub struct Options {
 
 /// This member's history of past epochs. Clones share the same state.
 #[derive(Clone)]
-pub struct HistoryReplicator(Arc<Inner>);
+pub(crate) struct HistoryReplicator(Arc<Inner>);
 
 struct Inner {
     options: Options,
@@ -136,7 +137,7 @@ struct Progress {
 impl HistoryReplicator {
     /// Opens the store if there is one. Corruption does not prevent the start, because the other members have the same
     /// data. Any other error does.
-    pub fn open(options: Options) -> Result<Self, Error> {
+    pub(crate) fn open(options: Options) -> Result<Self, Error> {
         let (data, memory) = (&options.data, &options.memory);
         let exists = damage::exists(&store::PastEpochStore::path(data))?
             || !DamagedHistory::all(data, memory)?.is_empty();
@@ -162,11 +163,11 @@ impl HistoryReplicator {
     }
 
     /// The newest trust file that this member knows.
-    pub fn trust(&self) -> Arc<Trust> {
+    pub(crate) fn trust(&self) -> Arc<Trust> {
         Arc::clone(&self.0.options.newest.borrow())
     }
 
-    pub fn store(&self) -> Option<store::PastEpochStore> {
+    pub(crate) fn store(&self) -> Option<store::PastEpochStore> {
         self.0.store.get().cloned()
     }
 
@@ -188,21 +189,21 @@ impl HistoryReplicator {
         Ok(self.0.store.get_or_init(|| store).clone())
     }
 
-    pub fn state(&self, epoch: u32) -> store::ArchivedEpochMetadata {
+    pub(crate) fn state(&self, epoch: u32) -> store::ArchivedEpochMetadata {
         self.store().map(|store| store.state(epoch)).unwrap_or_default()
     }
 
     /// Registers an engine that has started.
-    pub fn add_engine(&self, engine: OpenDatabases) {
+    pub(crate) fn add_engine(&self, engine: OpenDatabases) {
         self.0.engines.send_modify(|engines| drop(engines.insert(engine.view.epoch(), Arc::new(engine))));
     }
 
-    pub fn remove_engine(&self, epoch: u32) {
+    pub(crate) fn remove_engine(&self, epoch: u32) {
         self.0.engines.send_modify(|engines| drop(engines.remove(&epoch)));
     }
 
     /// The epochs that run here, the oldest first.
-    pub fn engines(&self) -> Vec<Arc<OpenDatabases>> {
+    pub(crate) fn engines(&self) -> Vec<Arc<OpenDatabases>> {
         self.0.engines.borrow().values().cloned().collect()
     }
 
@@ -216,14 +217,14 @@ impl HistoryReplicator {
     }
 
     /// Stores a verdict that was verified.
-    pub fn put(&self, view: &View, record: VerdictRecord) -> Result<(), store::Error> {
+    pub(crate) fn put(&self, view: &View, record: VerdictRecord) -> Result<(), store::Error> {
         self.store_or_create()?.put_records(view, vec![record])
     }
 
     /// A page of the verdicts that an export of this epoch's log lacks, and the next cursor. An epoch that is
     /// `HandingOver` or `InLedger` is listed from its engine. Members never replicate from those states, so none
     /// mistakes that list for a history.
-    pub fn records(
+    pub(crate) fn records(
         &self,
         epoch: u32,
         cursor: &[u8],
@@ -249,7 +250,7 @@ impl HistoryReplicator {
     }
 
     /// How many verdicts of the epochs before this one are stored; none if the store is damaged.
-    pub fn verdicts_before(&self, epoch: u32) -> Option<u64> {
+    pub(crate) fn verdicts_before(&self, epoch: u32) -> Option<u64> {
         let verdicts = (0..epoch).map(|earlier| self.state(earlier).verdicts).sum();
         // If a damaged copy's metadata is unreadable, the number of lost verdicts is unknown.
         let is_unknown = self.0.damaged_copies.lock().iter().any(|copy| copy.contents.is_empty());
@@ -258,7 +259,7 @@ impl HistoryReplicator {
 
     /// Whether the epoch just before `epoch` is not archived here yet, or other members have more verdicts of any
     /// earlier one.
-    pub fn is_catching_up(&self, epoch: u32) -> bool {
+    pub(crate) fn is_catching_up(&self, epoch: u32) -> bool {
         (0..epoch).any(|earlier| {
             let own_holding = self.holding(earlier);
             self.lags_behind_peers(&own_holding)
@@ -274,7 +275,7 @@ impl HistoryReplicator {
     }
 
     /// Whether current or former members are yet to supply verdicts of this epoch.
-    pub fn expects_more(&self, epoch: u32) -> bool {
+    pub(crate) fn expects_more(&self, epoch: u32) -> bool {
         let (verdicts, faults, peers) =
             (self.state(epoch).verdicts, self.trust().view().quorum().f(), self.peers());
         let holdings = peers.iter().filter_map(|peer| Some((peer.member.key_id(), peer.holding(epoch)?)));
@@ -282,12 +283,12 @@ impl HistoryReplicator {
     }
 
     /// Whether this epoch runs here, and its state transfer from the previous epoch is complete.
-    pub fn has_complete_closings(&self, epoch: u32) -> bool {
+    pub(crate) fn has_complete_closings(&self, epoch: u32) -> bool {
         self.engine(epoch).is_some_and(|engine| engine.hand_over.has_complete_closings())
     }
 
     /// The summary of its history that this member reports to others.
-    pub fn holdings(&self) -> Holdings {
+    pub(crate) fn holdings(&self) -> Holdings {
         let newest_epoch = self.trust().view().epoch();
         let has_taken_over = self.current_engine().is_some_and(|current| current.hand_over.has_taken_over());
         Holdings {
@@ -338,7 +339,7 @@ impl HistoryReplicator {
     }
 
     /// The epochs before this one of which a verdict may be missing here.
-    pub fn missing_epochs(&self, before: u32) -> Vec<u32> {
+    pub(crate) fn missing_epochs(&self, before: u32) -> Vec<u32> {
         let is_missing = |epoch: &u32| {
             let own_holding = self.holding(*epoch);
             own_holding.state() != HoldingState::Archived || self.lags_behind_peers(&own_holding)
@@ -354,7 +355,7 @@ impl HistoryReplicator {
     }
 
     /// The other members, and former ones that may still have data, with their latest answers.
-    pub fn peers(&self) -> Vec<Peer> {
+    pub(crate) fn peers(&self) -> Vec<Peer> {
         self.0.peers.borrow().clone()
     }
 
@@ -384,13 +385,13 @@ impl HistoryReplicator {
     }
 
     /// Whether the engine of this epoch may stop, and its databases be deleted.
-    pub fn may_retire(&self, epoch: u32) -> bool {
+    pub(crate) fn may_retire(&self, epoch: u32) -> bool {
         let needs_copy = self.engine(epoch).is_some() && !self.0.final_copy_done.lock().contains(&epoch);
         !needs_copy && self.holding(epoch).state() == HoldingState::Archived && self.is_replicated(epoch)
     }
 
     /// Whether an engine here still has its share although its epoch has a successor.
-    pub fn has_share_to_erase(&self) -> bool {
+    pub(crate) fn has_share_to_erase(&self) -> bool {
         let engines = self.0.engines.borrow();
         engines
             .values()
@@ -399,7 +400,7 @@ impl HistoryReplicator {
     }
 
     /// Records that this member's key share of the epoch has been erased.
-    pub fn note_erased(&self, epoch: u32) -> Result<(), store::Error> {
+    pub(crate) fn note_erased(&self, epoch: u32) -> Result<(), store::Error> {
         let trust = self.trust();
         let own_member = trust.view_of(epoch).and_then(|view| view.member_by_key(self.0.options.key));
         self.store_or_create()?.note_erased(epoch, own_member.map(|(index, _)| index))

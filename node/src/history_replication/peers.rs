@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A member at one of its addresses.
 #[derive(Clone)]
-pub struct Peer {
+pub(crate) struct Peer {
     pub member: Member,
     /// The newest epoch in which it had this address.
     pub epoch: u32,
@@ -37,7 +37,7 @@ pub struct Peer {
 impl Peer {
     /// What the peer reports to have of `epoch`. Its reports on epochs after its last membership are ignored: they
     /// would describe an abandoned epoch with the same number.
-    pub fn holding(&self, epoch: u32) -> Option<&Holding> {
+    pub(crate) fn holding(&self, epoch: u32) -> Option<&Holding> {
         let holding = self.holdings.as_ref()?.epochs.get(epoch as usize)?;
         (holding.epoch == epoch && epoch <= self.epoch).then_some(holding)
     }
@@ -64,7 +64,7 @@ impl Peer {
 impl HistoryReplicator {
     /// Adopts `trust` if it extends the newest known trust file, and agrees with any recovery that this server waits
     /// for.
-    pub fn adopt_trust(&self, trust: &Trust) {
+    pub(crate) fn adopt_trust(&self, trust: &Trust) {
         self.0.options.newest.send_if_modified(|newest| {
             let epoch = newest.view().epoch();
             let recovery = self.0.awaited_recovery.get().filter(|change| change.epoch() > epoch);
@@ -92,7 +92,7 @@ impl HistoryReplicator {
     }
 
     /// Asks the members of the newest known view for a newer one.
-    pub async fn refresh_trust(&self) {
+    pub(crate) async fn refresh_trust(&self) {
         let (known_trust, peers) = (self.trust(), self.peers());
         let requests: Vec<_> = peers
             .iter()

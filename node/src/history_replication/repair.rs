@@ -25,7 +25,7 @@ pub(super) type SalvagedExtents = BTreeMap<PathBuf, SalvageExtent>;
 
 impl HistoryReplicator {
     /// Whether the server should restart, to set the store's own database aside.
-    pub fn needs_new_store(&self) -> bool {
+    pub(crate) fn needs_new_store(&self) -> bool {
         damage::persist(&self.store_path()) && self.check_disk_space().is_ok()
     }
 

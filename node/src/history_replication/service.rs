@@ -68,7 +68,7 @@ struct FetchSchedule<'a> {
 
 impl HistoryReplicator {
     /// Runs all background tasks of the history. Never returns.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         self.update_peer_list();
         // A member of the first epoch has no history.
         let (mut trust_updates, mut engine_updates) =

@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum ConditionKind {
+pub(crate) enum ConditionKind {
     /// Stored data is damaged, or was set aside.
     Damage,
     /// Something is wrong with one of this server's epochs.
@@ -28,7 +28,7 @@ pub enum ConditionKind {
 }
 
 impl ConditionKind {
-    pub const ALL: &[Self] = &[
+    pub(crate) const ALL: &[Self] = &[
         Self::Damage,
         Self::Epoch,
         Self::OldShare,
@@ -39,7 +39,7 @@ impl ConditionKind {
     ];
 
     /// The kind's name in the API and in metrics.
-    pub const fn word(self) -> &'static str {
+    pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Damage => "damage",
             Self::Epoch => "epoch",
@@ -51,25 +51,25 @@ impl ConditionKind {
         }
     }
 
-    pub fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.word() == name)
     }
 }
 
 /// Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct Conditions(Arc<Mutex<BTreeMap<(ConditionKind, String), String>>>);
+pub(crate) struct Conditions(Arc<Mutex<BTreeMap<(ConditionKind, String), String>>>);
 
 impl Conditions {
     /// Reports a problem, and logs it if it is new. `subject` tells problems of one kind apart. Operators see up to 400
     /// characters of `text`, after the member's name and a colon.
-    pub fn set(&self, kind: ConditionKind, subject: &str, text: String) {
+    pub(crate) fn set(&self, kind: ConditionKind, subject: &str, text: String) {
         if self.0.lock().insert((kind, subject.to_owned()), text.clone()).is_none() {
             warn!(kind = kind.word(), "{text}");
         }
     }
 
-    pub fn clear(&self, kind: ConditionKind, subject: &str) {
+    pub(crate) fn clear(&self, kind: ConditionKind, subject: &str) {
         if self.0.lock().remove(&(kind, subject.to_owned())).is_some() {
             info!(kind = kind.word(), subject, "a problem that was reported earlier is resolved");
         }
@@ -79,11 +79,11 @@ impl Conditions {
         ScopedCondition { conditions: self.clone(), kind, subject }
     }
 
-    pub fn has(&self, kind: ConditionKind) -> bool {
+    pub(crate) fn has(&self, kind: ConditionKind) -> bool {
         self.0.lock().keys().any(|(active_kind, _)| *active_kind == kind)
     }
 
-    pub fn all(&self) -> Vec<(ConditionKind, String)> {
+    pub(crate) fn all(&self) -> Vec<(ConditionKind, String)> {
         self.0.lock().iter().map(|((kind, _), text)| (*kind, text.clone())).collect()
     }
 }

@@ -9,7 +9,7 @@ use tracing::{info, warn};
 const BYTES_PER_CORE: u64 = 256 << 20;
 
 /// The number of cores, within the CPU affinity and quota.
-pub fn count() -> usize {
+pub(crate) fn count() -> usize {
     static COUNT: LazyLock<usize> =
         LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
     *COUNT

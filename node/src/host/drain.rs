@@ -8,7 +8,7 @@ const STOPPING_REASON: &str = "the server is stopping";
 
 /// Whether this node is drained, and why. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub struct DrainState(watch::Sender<Option<&'static str>>);
+pub(crate) struct DrainState(watch::Sender<Option<&'static str>>);
 
 impl DrainState {
     /// Applies an operator's request, unless the server is stopping.
@@ -26,7 +26,7 @@ impl DrainState {
         self.0.send_replace(Some(STOPPING_REASON));
     }
 
-    pub fn is_drained(&self) -> bool {
+    pub(crate) fn is_drained(&self) -> bool {
         self.0.borrow().is_some()
     }
 
@@ -34,7 +34,7 @@ impl DrainState {
         self.0.subscribe()
     }
 
-    pub fn reason(&self) -> Option<String> {
+    pub(crate) fn reason(&self) -> Option<String> {
         let reason = *self.0.borrow();
         reason.map(str::to_owned)
     }

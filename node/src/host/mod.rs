@@ -2,7 +2,7 @@
 
 pub(crate) mod background_work;
 pub mod clock;
-pub mod conditions;
+pub(crate) mod conditions;
 pub mod cores;
 pub(crate) mod drain;
 pub(crate) mod fair_queue;
@@ -18,5 +18,5 @@ pub(crate) mod shutdown;
 pub(crate) mod stages;
 pub(crate) mod staggered_start;
 pub mod systemd_notify;
-pub mod ticker;
+pub(crate) mod ticker;
 pub mod trace_spans;

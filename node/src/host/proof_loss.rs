@@ -15,7 +15,7 @@ pub struct ProofLoss {
 
 impl ProofLoss {
     /// The loss of the proof of a single verdict, which was recorded at `time`.
-    pub fn one(time: Timestamp) -> Self {
+    pub(crate) fn one(time: Timestamp) -> Self {
         Self { count: 1, until: time.seconds() }
     }
 
@@ -29,13 +29,13 @@ impl ProofLoss {
     }
 
     #[must_use]
-    pub fn plus(self, other: Self) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
         Self { count: self.count.saturating_add(other.count), until: self.until.max(other.until) }
     }
 
     /// Whether `other` is neither larger nor more recent than this loss. Comparing only the counts would hide new
     /// losses once the old ones have passed their retention period.
-    pub const fn covers(self, other: Self) -> bool {
+    pub(crate) const fn covers(self, other: Self) -> bool {
         other.count <= self.count && other.until <= self.until
     }
 }

@@ -39,7 +39,7 @@ impl SystemdNotifier {
     }
 
     /// Reports that the node is ready, even if it serves only the key ceremony or stored evidence.
-    pub fn ready(&self) {
+    pub(crate) fn ready(&self) {
         self.enqueue(Notification::Ready);
     }
 

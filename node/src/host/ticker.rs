@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// The next tick of a periodic task: a multiple of `period` after the first call in this process. Missed ticks are
 /// skipped.
-pub fn next(period: Duration) -> Instant {
+pub(crate) fn next(period: Duration) -> Instant {
     static FIRST_CALL_AT: OnceLock<Instant> = OnceLock::new();
     next_tick(*FIRST_CALL_AT.get_or_init(Instant::now), period, Instant::now())
 }

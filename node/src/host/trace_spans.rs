@@ -45,9 +45,9 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::registry::LookupSpan;
 
 /// The target of all spans, which keeps them out of the log at the usual log level.
-pub const TARGET: &str = "fairpost_trace";
+pub(crate) const TARGET: &str = "fairpost_trace";
 /// The maximum number of contexts attached to one call.
-pub const MOST: usize = 8;
+pub(crate) const MOST: usize = 8;
 
 /// The metadata key of a context.
 const TRACEPARENT_HEADER: &str = "traceparent";
@@ -112,11 +112,11 @@ impl OtlpExporter {
 
 /// The context of a span on another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RemoteSpanContext(SpanContext);
+pub(crate) struct RemoteSpanContext(SpanContext);
 
 impl RemoteSpanContext {
     /// The context of the current span, if it is sampled.
-    pub fn current() -> Option<Self> {
+    pub(crate) fn current() -> Option<Self> {
         let span = Span::current();
         if span.is_none() {
             return None;
@@ -150,7 +150,7 @@ impl RemoteSpanContext {
 }
 
 /// Attaches up to [`MOST`] trace contexts to a call's metadata.
-pub fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = RemoteSpanContext>) {
+pub(crate) fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = RemoteSpanContext>) {
     for parent in parents.into_iter().take(MOST) {
         if let Ok(value) = MetadataValue::try_from(parent.to_text()) {
             metadata.append(TRACEPARENT_HEADER, value);
@@ -159,13 +159,13 @@ pub fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = Remo
 }
 
 /// The trace contexts attached to a member's call. Malformed ones are ignored.
-pub fn attached(metadata: &MetadataMap) -> Vec<RemoteSpanContext> {
+pub(crate) fn attached(metadata: &MetadataMap) -> Vec<RemoteSpanContext> {
     let values = metadata.get_all(TRACEPARENT_HEADER).iter().take(MOST);
     values.filter_map(|value| RemoteSpanContext::parse(value.to_str().ok()?)).collect()
 }
 
 /// Creates a child span for each of these contexts.
-pub fn under(parents: &[RemoteSpanContext], new_span: impl Fn() -> Span) -> Vec<Span> {
+pub(crate) fn under(parents: &[RemoteSpanContext], new_span: impl Fn() -> Span) -> Vec<Span> {
     let child_spans = parents.iter().map(|RemoteSpanContext(context)| {
         let span = new_span();
         // Setting the parent fails if the span is not exported, and then does not matter.

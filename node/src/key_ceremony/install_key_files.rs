@@ -24,7 +24,7 @@ use crate::store::DatabaseKind;
 
 /// Writes all files, and returns the trust file's content. Fails if the ceremony in `state` is not finished, or another
 /// cluster's trust file already exists.
-pub fn finish(
+pub(crate) fn finish(
     config: &Config,
     paths: &CeremonyFilePaths,
     state: &State,
@@ -72,7 +72,7 @@ pub fn finish(
 
 /// Completes the steps after the transcript that a crash may have interrupted: writes the trust file, and destroys the
 /// state file. Does nothing if there is no transcript.
-pub fn complete(config: &Config, paths: &CeremonyFilePaths) -> Result<(), Error> {
+pub(crate) fn complete(config: &Config, paths: &CeremonyFilePaths) -> Result<(), Error> {
     if !paths.transcript.exists() {
         return Ok(());
     }
@@ -86,7 +86,7 @@ pub fn complete(config: &Config, paths: &CeremonyFilePaths) -> Result<(), Error>
 }
 
 /// Removes the log of a ceremony that is over; it must not be in use any more.
-pub fn remove_log(paths: &CeremonyFilePaths) -> Result<(), Error> {
+pub(crate) fn remove_log(paths: &CeremonyFilePaths) -> Result<(), Error> {
     // Remove the database first: after a crash, a server would refuse one whose identity file is gone.
     for path in [paths.log.join(DatabaseKind::Log.name()), paths.log.clone()] {
         match fs::remove_dir_all(&path) {

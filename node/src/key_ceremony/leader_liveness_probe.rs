@@ -37,7 +37,7 @@ use super::state_machine::KeyCeremonyStateMachine;
 const MAX_PROBES_PER_REQUESTER: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ProbeRequester {
+pub(crate) enum ProbeRequester {
     /// This server's own message.
     Own,
     /// A message that operators submitted to this node.
@@ -52,7 +52,7 @@ impl ProbeRequester {
     }
 }
 
-pub type LeaderProbes =
+pub(crate) type LeaderProbes =
     leader_timeout::ProbeConcurrencyLimiter<ProbeRequester, ProbeKey, MAX_PROBES_PER_REQUESTER>;
 
 /// The probed message's digest, and whether a member requested the probe. Such a probe cannot replace this server's

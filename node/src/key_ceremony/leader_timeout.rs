@@ -22,7 +22,7 @@ pub(crate) const RESUBMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// Limits this node's leader probes: `PER_REQUESTER` for each requester, and one per subject. Clones share the same
 /// state.
 #[derive(Clone)]
-pub struct ProbeConcurrencyLimiter<Requester, Subject, const PER_REQUESTER: usize> {
+pub(crate) struct ProbeConcurrencyLimiter<Requester, Subject, const PER_REQUESTER: usize> {
     pub(crate) per_requester: Arc<ConcurrencyLimit<Requester>>,
     pub(crate) per_subject: Arc<ConcurrencyLimit<Subject>>,
 }

@@ -28,13 +28,13 @@
 //! - A share is used only after it has matched the commitment of a signed genesis (`install_key_files`).
 //! - The ceremony's secret state is destroyed before the server joins the cluster (`install_key_files`).
 
-pub mod install_key_files;
-pub mod leader_liveness_probe;
+pub(crate) mod install_key_files;
+pub(crate) mod leader_liveness_probe;
 pub(crate) mod leader_timeout;
-pub mod participant;
-pub mod peers;
-pub mod service;
-pub mod state_file;
+pub(crate) mod participant;
+pub(crate) mod peers;
+pub(crate) mod service;
+pub(crate) mod state_file;
 pub mod state_machine;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -97,7 +97,7 @@ impl CeremonyFilePaths {
     }
 
     /// Whether the transcript shows that this member proved that its key share works, which means that it had one.
-    pub fn had_share(&self, member: KeyId) -> bool {
+    pub(crate) fn had_share(&self, member: KeyId) -> bool {
         let transcript = std::fs::read(&self.transcript).ok();
         let transcript = transcript.and_then(|bytes| Transcript::parse(&bytes).ok());
         transcript.is_some_and(|transcript| {

@@ -35,7 +35,7 @@ const RESEND_DELAY: Duration = Duration::from_millis(200);
 /// How often another member is asked whether it has finished.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub struct Options {
+pub(crate) struct Options {
     pub index: u16,
     pub identity: Arc<IdentityKey>,
     pub log: KeyCeremonyStateMachine,
@@ -48,13 +48,13 @@ pub struct Options {
     pub lost: watch::Sender<Option<String>>,
 }
 
-pub struct CeremonyResult {
+pub(crate) struct CeremonyResult {
     pub state: State,
     /// The member's secret state, including its key share if it has one.
     pub kept: Option<MemberSecrets>,
 }
 
-pub async fn take_part(options: Options) -> Result<CeremonyResult, Error> {
+pub(crate) async fn take_part(options: Options) -> Result<CeremonyResult, Error> {
     let (log, peers, index) = (options.log.clone(), Arc::clone(&options.peers), options.index);
     let others: Vec<u16> = (0..peers.count() as u16).filter(|other| *other != index).collect();
     tokio::select! {

@@ -22,14 +22,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The members of a proposal, by index.
-pub struct Peers {
+pub(crate) struct Peers {
     own_index: u16,
     member_clients: Vec<CeremonyClient<MemberChannel>>,
 }
 
 impl Peers {
     /// Prepares a connection to each member. `index` is this node's own.
-    pub fn new(proposal: &Proposal, index: u16, credentials: &Credentials) -> Result<Self, Error> {
+    pub(crate) fn new(proposal: &Proposal, index: u16, credentials: &Credentials) -> Result<Self, Error> {
         let client = |member| connect(member, credentials).map(CeremonyClient::new);
         Ok(Self {
             own_index: index,
@@ -38,7 +38,7 @@ impl Peers {
     }
 
     /// Fetches a member's transcript, if it has finished. The transcript is not verified.
-    pub async fn transcript(&self, member: u16) -> Result<Option<Transcript>, String> {
+    pub(crate) async fn transcript(&self, member: u16) -> Result<Option<Transcript>, String> {
         let mut client = self.client(member)?;
         let progress_call = client.get_progress(request_with_timeout(REQUEST_TIMEOUT, GetProgressRequest {}));
         if response_within(REQUEST_TIMEOUT, progress_call).await?.trust.is_empty() {
@@ -65,7 +65,7 @@ impl Peers {
         parsed.map_err(|error| error.to_string())?.map(Some).map_err(|error| error.to_string())
     }
 
-    pub const fn count(&self) -> usize {
+    pub(crate) const fn count(&self) -> usize {
         self.member_clients.len()
     }
 

@@ -32,7 +32,7 @@ const MAX_QUEUED_PER_REQUESTER: usize = 64;
 
 /// Proposes messages to Raft: directly if this node leads, otherwise through the leader. Clones share the same state.
 #[derive(Clone)]
-pub struct RaftProposer {
+pub(crate) struct RaftProposer {
     pub consensus: consensus::RaftHandle,
     pub log: KeyCeremonyStateMachine,
     pub peers: Arc<dyn PeerTransport>,
@@ -42,7 +42,7 @@ pub struct RaftProposer {
     max_message_bytes: usize,
 }
 
-pub trait PeerTransport: Send + Sync + 'static {
+pub(crate) trait PeerTransport: Send + Sync + 'static {
     /// Asks a member to order a message, which it does only if it leads. Returns why the message was rejected, or an
     /// empty string. The error says why it was not ordered.
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>>;
@@ -53,7 +53,7 @@ pub trait PeerTransport: Send + Sync + 'static {
 }
 
 impl RaftProposer {
-    pub fn new(
+    pub(crate) fn new(
         consensus: consensus::RaftHandle,
         log: KeyCeremonyStateMachine,
         peers: Arc<dyn PeerTransport>,
@@ -87,12 +87,12 @@ impl RaftProposer {
     }
 
     /// Starts a leader probe, which resubmits a valid message until it is ordered, even across leader changes.
-    pub fn order_with_retry(&self, requester: ProbeRequester, message: Vec<u8>) {
+    pub(crate) fn order_with_retry(&self, requester: ProbeRequester, message: Vec<u8>) {
         self.leader_probes.begin(self, requester, message);
     }
 
     /// Receives a member's suspicions, and starts a probe with `message` unless that is empty.
-    pub fn hear(
+    pub(crate) fn hear(
         &self,
         member: u16,
         suspicions: &[Vec<u8>],
@@ -106,7 +106,7 @@ impl RaftProposer {
     }
 
     /// Forwards this server's suspicions to the other members, until Raft stops.
-    pub async fn pass_on(self) {
+    pub(crate) async fn pass_on(self) {
         leader_timeout::forward_suspicions(self.consensus.clone(), |suspicions| {
             self.peers.suspect(suspicions, Vec::new())
         })
@@ -116,7 +116,7 @@ impl RaftProposer {
     /// Submits a message for ordering. Returns why it was rejected, or an empty string if it was accepted or is already
     /// in the log. A message that `is_forwarded` is not forwarded again. The error says why it has not been ordered
     /// yet: there is no leader, or the leader did not answer.
-    pub async fn submit(
+    pub(crate) async fn submit(
         &self,
         requester: ProbeRequester,
         message: Vec<u8>,
@@ -157,7 +157,7 @@ impl RaftProposer {
     }
 }
 
-pub enum CeremonyStage {
+pub(crate) enum CeremonyStage {
     Running {
         orderer: RaftProposer,
         /// Why this node can't go on, if it can't.
@@ -170,7 +170,7 @@ pub enum CeremonyStage {
     },
 }
 
-pub struct CeremonyService {
+pub(crate) struct CeremonyService {
     authenticator: Authenticator,
     name: String,
     stage: CeremonyStage,
@@ -179,7 +179,7 @@ pub struct CeremonyService {
 
 impl CeremonyService {
     /// Creates the service of the node `name`, for the callers that `authenticator` accepts.
-    pub fn new(authenticator: Authenticator, name: String, stage: CeremonyStage) -> Self {
+    pub(crate) fn new(authenticator: Authenticator, name: String, stage: CeremonyStage) -> Self {
         let transcripts = TranscriptDownloadService::new(match &stage {
             CeremonyStage::Running { orderer: proposer, .. } => TranscriptSource::Log(proposer.log.clone()),
             CeremonyStage::Finished { transcript, .. } => TranscriptSource::File(transcript.clone()),

@@ -25,19 +25,19 @@ use crate::keys::{self, Passphrase, PassphraseError};
 const MAX_BYTES: u64 = 512 * 1024;
 
 #[derive(Debug)]
-pub struct StateFile(PathBuf);
+pub(crate) struct StateFile(PathBuf);
 
 impl StateFile {
-    pub const fn new(path: PathBuf) -> Self {
+    pub(crate) const fn new(path: PathBuf) -> Self {
         Self(path)
     }
 
-    pub fn get(&self) -> Result<Option<MemberSecrets>, Error> {
+    pub(crate) fn get(&self) -> Result<Option<MemberSecrets>, Error> {
         self.get_with(None)
     }
 
     /// Reads the state, decrypting it with `passphrase` if it is encrypted.
-    pub fn get_with(&self, passphrase: Option<&Passphrase>) -> Result<Option<MemberSecrets>, Error> {
+    pub(crate) fn get_with(&self, passphrase: Option<&Passphrase>) -> Result<Option<MemberSecrets>, Error> {
         if !self.0.exists() {
             return Ok(None);
         }
@@ -48,17 +48,21 @@ impl StateFile {
         MemberSecrets::parse(&bytes).map(Some).map_err(|source| Error::Kept { path: self.0.clone(), source })
     }
 
-    pub fn is_encrypted(&self) -> bool {
+    pub(crate) fn is_encrypted(&self) -> bool {
         read_secret(&self.0, MAX_BYTES).is_ok_and(|bytes| Passphrase::is_encrypted(&bytes))
     }
 
     /// Durably replaces the state. If that fails, the previous state remains.
-    pub fn put(&self, secrets: &MemberSecrets) -> Result<(), Error> {
+    pub(crate) fn put(&self, secrets: &MemberSecrets) -> Result<(), Error> {
         self.put_with(secrets, None)
     }
 
     /// Like `put`, but encrypts the state if there is a passphrase.
-    pub fn put_with(&self, secrets: &MemberSecrets, passphrase: Option<&Passphrase>) -> Result<(), Error> {
+    pub(crate) fn put_with(
+        &self,
+        secrets: &MemberSecrets,
+        passphrase: Option<&Passphrase>,
+    ) -> Result<(), Error> {
         let mut bytes: Zeroizing<Vec<u8>> = secrets.to_bytes();
         if let Some(passphrase) = passphrase {
             bytes =
@@ -71,7 +75,7 @@ impl StateFile {
         keys::Error::Passphrase { path: self.0.clone(), source }
     }
 
-    pub fn erase(&self) -> Result<(), Error> {
+    pub(crate) fn erase(&self) -> Result<(), Error> {
         let erased = self
             .move_to_temp_path()
             .and_then(|()| destroy(&self.temp_path()))

@@ -34,43 +34,43 @@ struct Inner {
 
 /// Clones share the same state.
 #[derive(Clone)]
-pub struct KeyCeremonyStateMachine(Arc<Inner>);
+pub(crate) struct KeyCeremonyStateMachine(Arc<Inner>);
 
 impl KeyCeremonyStateMachine {
     /// The initial state for an approved proposal.
-    pub fn new(proposal: &Proposal, approved: ApprovedProposal) -> Self {
+    pub(crate) fn new(proposal: &Proposal, approved: ApprovedProposal) -> Self {
         let state =
             State { ceremony: Ceremony::new(proposal.clone()), transcript: Transcript::new(approved) };
         let (applied, changes) = (Mutex::default(), watch::Sender::new(0));
         Self(Arc::new(Inner { state: Mutex::new(state), applied, changes }))
     }
 
-    pub fn state(&self) -> State {
+    pub(crate) fn state(&self) -> State {
         self.0.state.lock().clone()
     }
 
     /// The ceremony as it is now, without its messages.
-    pub fn ceremony(&self) -> Ceremony {
+    pub(crate) fn ceremony(&self) -> Ceremony {
         self.0.state.lock().ceremony.clone()
     }
 
     /// The encoded transcript so far.
-    pub fn transcript(&self) -> Vec<u8> {
+    pub(crate) fn transcript(&self) -> Vec<u8> {
         self.0.state.lock().transcript.to_bytes()
     }
 
-    pub fn watch(&self) -> watch::Receiver<u64> {
+    pub(crate) fn watch(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
     }
 
     /// Checks whether this message would be accepted if it were applied next.
-    pub fn check_message(&self, message: &Message) -> Result<(), MessageRejection> {
+    pub(crate) fn check_message(&self, message: &Message) -> Result<(), MessageRejection> {
         self.ceremony().apply(message)
     }
 
     /// Replaces the state with that of a complete transcript, whose end the local log lacks. Log entries that arrive
     /// later have no effect.
-    pub fn adopt(&self, ceremony: Ceremony, transcript: Transcript) {
+    pub(crate) fn adopt(&self, ceremony: Ceremony, transcript: Transcript) {
         *self.0.state.lock() = State { ceremony, transcript };
         self.notify_change();
     }

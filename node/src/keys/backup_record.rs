@@ -19,7 +19,7 @@ pub fn add(data_dir: &Path, epoch: u32) -> io::Result<()> {
 }
 
 /// The latest epoch on record.
-pub fn latest(data_dir: &Path) -> Option<u32> {
+pub(crate) fn latest(data_dir: &Path) -> Option<u32> {
     let entries = fs::read_dir(data_dir).ok()?.flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.strip_prefix(PREFIX)?.parse().ok()).max()
 }

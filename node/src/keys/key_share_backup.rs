@@ -155,7 +155,7 @@ impl EncryptedKeyShareBackup {
             .transpose()?)
     }
 
-    pub const fn epoch(&self) -> u32 {
+    pub(crate) const fn epoch(&self) -> u32 {
         self.epoch
     }
 

@@ -162,7 +162,7 @@ impl KeyShareFile {
     }
 
     /// Like `create`, but encrypted from the start.
-    pub fn create_encrypted(
+    pub(crate) fn create_encrypted(
         path: &Path,
         view: &View,
         member: &str,
@@ -255,7 +255,7 @@ impl KeyShareFile {
     }
 
     /// Overwrites and removes the file, and any temporary files left by a crash.
-    pub fn destroy(path: &Path) -> Result<(), Error> {
+    pub(crate) fn destroy(path: &Path) -> Result<(), Error> {
         Self::sweep(path)?;
         let result = super::secret_file::destroy(path).and_then(|()| sync_directory(directory_of(path)));
         result.map_err(|source| Error::Io { path: path.to_owned(), source })

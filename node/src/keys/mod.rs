@@ -23,7 +23,7 @@ pub(crate) use passphrase::Error as PassphraseError;
 pub use passphrase::Passphrase;
 pub use secret_file::{read_passphrase, read_private, read_private_pem, write_private};
 pub(crate) use tls_file::load_credentials;
-pub use tls_file::{TlsError, TlsFile};
+pub(crate) use tls_file::{TlsError, TlsFile};
 
 /// Whether a member's key share is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub trait KeyShareProvider: Send {
 }
 
 /// The provider for a member that was left out of the key ceremony, or whose share is damaged.
-pub struct MissingKeyShare {
+pub(crate) struct MissingKeyShare {
     pub commitment: PolynomialCommitment,
     /// What is wrong with its share, if there is one.
     pub damage: Option<String>,

@@ -26,7 +26,7 @@ pub enum TlsError {
 
 /// The TLS file, and the credentials last loaded from it. Clones share state.
 #[derive(Clone)]
-pub struct TlsFile(Arc<Inner>);
+pub(crate) struct TlsFile(Arc<Inner>);
 
 struct Inner {
     path: PathBuf,
@@ -50,13 +50,13 @@ impl TlsFile {
         }))
     }
 
-    pub fn not_after(&self) -> Option<Timestamp> {
+    pub(crate) fn not_after(&self) -> Option<Timestamp> {
         **self.0.not_after.load()
     }
 
     /// Reloads the file, and returns the certificate's expiry. New connections in both directions use the new
     /// credentials; open ones are unaffected. Nothing changes if the file is unreadable or bound to another identity.
-    pub fn reload(&self) -> Result<Option<Timestamp>, TlsError> {
+    pub(crate) fn reload(&self) -> Result<Option<Timestamp>, TlsError> {
         let credentials = load_credentials(&self.0.path, &self.0.name, &self.0.identity)?;
         let not_after = credentials.not_after();
         self.0.credentials.replace(&credentials);

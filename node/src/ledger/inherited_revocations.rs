@@ -6,7 +6,7 @@ use fairpost_witness::epoch::revocations::{RevocationList, RevocationsInForce};
 use tokio::sync::watch;
 
 #[derive(Debug, Default)]
-pub struct InheritedRevocations {
+pub(crate) struct InheritedRevocations {
     in_force: RevocationsInForce,
     changed: watch::Sender<()>,
 }
@@ -20,13 +20,13 @@ impl Deref for InheritedRevocations {
 }
 
 impl InheritedRevocations {
-    pub fn set(&self, list: RevocationList, is_complete: bool) {
+    pub(crate) fn set(&self, list: RevocationList, is_complete: bool) {
         self.in_force.set(list, is_complete);
         self.changed.send_replace(());
     }
 
     /// Waits until this server has all the revocations that the epoch inherits.
-    pub async fn completed(&self) {
+    pub(crate) async fn completed(&self) {
         let _ = self.changed.subscribe().wait_for(|()| self.is_complete()).await;
     }
 }

@@ -14,7 +14,7 @@ use super::InheritedRevocations;
 
 /// An epoch's [`Tenure`], with what it knows of the previous epoch.
 #[derive(Debug, Default)]
-pub struct EpochTimeRange {
+pub(crate) struct EpochTimeRange {
     tenure: Tenure,
     stage_changed: watch::Sender<()>,
     revocations: InheritedRevocations,
@@ -31,7 +31,7 @@ impl Deref for EpochTimeRange {
 }
 
 /// What the previous epoch's members [report](crate::reconfiguration::state_transfer) about its exchanges.
-pub trait PreviousEpochState: Send + Sync {
+pub(crate) trait PreviousEpochState: Send + Sync {
     /// Whether this epoch has inherited the exchange, as far as is known.
     fn inherited_status(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
     /// Whether the state transfer is complete, so that the previous epoch need not be queried any more.
@@ -41,33 +41,33 @@ pub trait PreviousEpochState: Send + Sync {
 }
 
 impl EpochTimeRange {
-    pub const fn revocations(&self) -> &InheritedRevocations {
+    pub(crate) const fn revocations(&self) -> &InheritedRevocations {
         &self.revocations
     }
 
     /// Which epoch decides the mail of this NRO.
-    pub fn owner_of(&self, nro: &[u8]) -> EpochResponsibleForMail {
+    pub(crate) fn owner_of(&self, nro: &[u8]) -> EpochResponsibleForMail {
         self.tenure.owner_of(nro, |exchange, created| self.inherited_status(exchange, created))
     }
 
     /// Whether the NRO is older than this epoch, so that finding its owner may read the disk.
-    pub fn may_be_in_history(&self, nro: &[u8]) -> bool {
+    pub(crate) fn may_be_in_history(&self, nro: &[u8]) -> bool {
         self.is_bounded()
             && creation_time(nro).is_some_and(|time| self.epoch_at(time) == EpochResponsibleForMail::Earlier)
     }
 
     /// Whether this epoch's tenure lets this server vote on the mail of this NRO.
-    pub fn votes_for(&self, nro: &[u8]) -> bool {
+    pub(crate) fn votes_for(&self, nro: &[u8]) -> bool {
         self.tenure.votes_for(nro, |exchange, created| self.inherited_status(exchange, created))
     }
 
     /// Whether this server has completed the state transfer.
-    pub fn has_taken_over(&self) -> bool {
+    pub(crate) fn has_taken_over(&self) -> bool {
         self.closings().is_some_and(|closings| closings.are_complete())
     }
 
     /// Switches to inheriting by state transfer. Once `closings` is dropped, no older exchange gets a vote.
-    pub fn inherit_by(&self, closings: Weak<dyn PreviousEpochState>) {
+    pub(crate) fn inherit_by(&self, closings: Weak<dyn PreviousEpochState>) {
         let _ = self.closings.set(closings);
         self.expect_closings();
     }
@@ -83,17 +83,17 @@ impl EpochTimeRange {
 
     /// Whether this epoch has inherited the exchange of this NRO. `None` unless it was created before a handover by
     /// state transfer.
-    pub fn inherited_status_of(&self, nro: &[u8]) -> Option<InheritedMailStatus> {
+    pub(crate) fn inherited_status_of(&self, nro: &[u8]) -> Option<InheritedMailStatus> {
         self.awaiting_closings(nro).map(|(exchange, created)| self.inherited_status(&exchange, created))
     }
 
     /// Whether an exchange may be [unknown](InheritedMailStatus::Unknown).
-    pub fn lacks_closings(&self) -> bool {
+    pub(crate) fn lacks_closings(&self) -> bool {
         self.has_closings() && !self.has_taken_over()
     }
 
     /// Queries the previous epoch about the exchange of this NRO, if its status is unknown.
-    pub async fn consult(&self, nro: &[u8]) {
+    pub(crate) async fn consult(&self, nro: &[u8]) {
         if self.inherited_status_of(nro) == Some(InheritedMailStatus::Unknown)
             && let Some((closings, (exchange, _))) = self.closings().zip(self.awaiting_closings(nro))
         {
@@ -102,18 +102,18 @@ impl EpochTimeRange {
     }
 
     /// Moves to `stage`, unless this server has frozen.
-    pub fn advance_to(&self, stage: HandoverStage) {
+    pub(crate) fn advance_to(&self, stage: HandoverStage) {
         self.tenure.advance_to(stage);
         self.stage_changed.send_replace(());
     }
 
     /// Waits until this server has stopped or frozen.
-    pub async fn stopped(&self) {
+    pub(crate) async fn stopped(&self) {
         let _ = self.stage_changed.subscribe().wait_for(|()| self.has_stopped()).await;
     }
 
     /// Waits until this server has frozen.
-    pub async fn frozen(&self) {
+    pub(crate) async fn frozen(&self) {
         let _ = self.stage_changed.subscribe().wait_for(|()| self.is_frozen()).await;
     }
 }

@@ -17,7 +17,7 @@ const OUTCOMES: [&str; 10] = [
     "under_revoked",
 ];
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_counter!("fairpost_decisions_total", "Commands applied to this server's ledger, by outcome.");
     for outcome in OUTCOMES {
         counter!("fairpost_decisions_total", "outcome" => outcome).absolute(0);
@@ -30,7 +30,7 @@ pub fn describe() {
 }
 
 /// Counts the outcomes of an entry's commands.
-pub fn decided(outcomes: &[CommandOutcome]) {
+pub(crate) fn decided(outcomes: &[CommandOutcome]) {
     for outcome in outcomes {
         let outcome = match outcome {
             CommandOutcome::Decided { .. } => "decided",
@@ -49,7 +49,7 @@ pub fn decided(outcomes: &[CommandOutcome]) {
 }
 
 /// Updates the gauges.
-pub fn sample(state: &LedgerState) {
+pub(crate) fn sample(state: &LedgerState) {
     gauge!("fairpost_ledger_sequence").set(state.sequence as f64);
     gauge!("fairpost_evidence_log_size").set(state.log.size() as f64);
 }

@@ -35,7 +35,7 @@ pub struct Authenticator {
 
 /// What a call that changes nothing reveals.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Reads {
+pub(crate) enum Reads {
     Status,
     /// Addresses, or signed messages and certificates that can contain them.
     PersonalData,
@@ -99,7 +99,7 @@ impl Authenticator {
     }
 
     /// Lets the auditors with these key IDs read personal data.
-    pub fn with_evidence_readers(self, readers: &[String]) -> Self {
+    pub(crate) fn with_evidence_readers(self, readers: &[String]) -> Self {
         Self {
             evidence_readers: readers.iter().filter_map(|id| crate::config::parse_key_id(id)).collect(),
             ..self
@@ -107,7 +107,7 @@ impl Authenticator {
     }
 
     /// A separate authenticator for `view`, with the same evidence readers.
-    pub fn for_view(&self, view: &View) -> Self {
+    pub(crate) fn for_view(&self, view: &View) -> Self {
         Self { evidence_readers: Arc::clone(&self.evidence_readers), ..Self::new(view) }
     }
 
@@ -121,14 +121,14 @@ impl Authenticator {
     }
 
     /// Authenticates callers during a reconfiguration: the next epoch's members, and both old and new operators.
-    pub fn of_change(view: &View, next: &Proposal) -> Self {
+    pub(crate) fn of_change(view: &View, next: &Proposal) -> Self {
         let current_operators = &view.constitution().operators;
         let operators = [&current_operators[..], &next.draft().operators[..]].concat();
         Self::from_roster(Roster::new(next.members(), &operators, "the reconfiguration".into()))
     }
 
     /// Makes this authenticator and its clones accept only `members` and the other keys of the `newest` view.
-    pub fn admit(&self, members: &[Member], newest: &View) {
+    pub(crate) fn admit(&self, members: &[Member], newest: &View) {
         self.roster.store(Arc::new(Roster::of_view(members, newest)));
     }
 
@@ -147,7 +147,7 @@ impl Authenticator {
     }
 
     /// Requires the caller to be an operator, a member or an auditor. Works before the request body is read.
-    pub fn known(&self, extensions: &http::Extensions) -> Result<(), Status> {
+    pub(crate) fn known(&self, extensions: &http::Extensions) -> Result<(), Status> {
         let mut request = Request::new(());
         if let Some(info) = extensions.get::<ConnectInfo>() {
             request.extensions_mut().insert(info.clone());
@@ -156,7 +156,7 @@ impl Authenticator {
     }
 
     /// Whether this is the certificate of a member, an operator or an auditor.
-    pub fn knows(&self, certificate: &PeerCertificate) -> bool {
+    pub(crate) fn knows(&self, certificate: &PeerCertificate) -> bool {
         let key = certificate.identity_key_id();
         let member = self.roster.load().member(key).map(|(_, identity)| identity);
         let identity =
@@ -180,7 +180,7 @@ impl Authenticator {
     }
 
     /// Requires the caller to be an operator, or the member with index `own_index`.
-    pub fn operator_or<T>(&self, request: &Request<T>, own_index: u16) -> Result<(), Status> {
+    pub(crate) fn operator_or<T>(&self, request: &Request<T>, own_index: u16) -> Result<(), Status> {
         let key = client_certificate(request)?.identity_key_id();
         match self.roster.load().member(key) {
             Some((index, _)) if index == own_index => self.member(request).map(|_| ()),
@@ -189,7 +189,7 @@ impl Authenticator {
     }
 
     /// Requires the caller to be an operator or a member. Returns the member's index, or `None` for an operator.
-    pub fn operator_or_member<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
+    pub(crate) fn operator_or_member<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
         let certificate = client_certificate(request)?;
         let key = certificate.identity_key_id();
         match self.roster.load().operator(key) {
@@ -206,18 +206,18 @@ impl Authenticator {
     }
 
     /// Requires the caller to be an operator or a member, and returns its key.
-    pub fn caller<T>(&self, request: &Request<T>) -> Result<KeyId, Status> {
+    pub(crate) fn caller<T>(&self, request: &Request<T>) -> Result<KeyId, Status> {
         self.operator_or_member(request)?;
         Ok(client_certificate(request)?.identity_key_id())
     }
 
     /// Requires the caller to be an operator, a member, or an auditor that may read this kind of data. Returns its key.
-    pub fn reader<T>(&self, request: &Request<T>, reads: Reads) -> Result<KeyId, Status> {
+    pub(crate) fn reader<T>(&self, request: &Request<T>, reads: Reads) -> Result<KeyId, Status> {
         self.auditor(request, reads)?.map_or_else(|| self.caller(request), Ok)
     }
 
     /// The caller's key if it is an auditor, and an error if that auditor may not read this.
-    pub fn auditor<T>(&self, request: &Request<T>, reads: Reads) -> Result<Option<KeyId>, Status> {
+    pub(crate) fn auditor<T>(&self, request: &Request<T>, reads: Reads) -> Result<Option<KeyId>, Status> {
         let certificate = client_certificate(request)?;
         let key = certificate.identity_key_id();
         let Some(auditor) = self.roster.load().auditor(key) else { return Ok(None) };

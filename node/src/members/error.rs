@@ -10,7 +10,7 @@ use tonic::{Code, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 /// The result of a gRPC handler.
-pub type GrpcResult<T> = Result<Response<T>, Status>;
+pub(crate) type GrpcResult<T> = Result<Response<T>, Status>;
 
 const DOMAIN: &str = "fairpost";
 
@@ -23,7 +23,7 @@ pub(crate) fn rejection_counter(reason: &'static str) -> metrics::Counter {
 }
 
 /// A field of the request is malformed or does not verify.
-pub fn bad_field(field: &'static str, reason: &'static str, message: String) -> Status {
+pub(crate) fn bad_field(field: &'static str, reason: &'static str, message: String) -> Status {
     count_rejection(reason);
     let mut details = ErrorDetails::with_bad_request_violation(field, &message);
     details.set_error_info(reason.to_uppercase(), DOMAIN, HashMap::new());
@@ -31,7 +31,7 @@ pub fn bad_field(field: &'static str, reason: &'static str, message: String) -> 
 }
 
 /// The request is well-formed, but cannot be granted in the current state.
-pub fn precondition(reason: &'static str, message: String, metadata: &[(&str, String)]) -> Status {
+pub(crate) fn precondition(reason: &'static str, message: String, metadata: &[(&str, String)]) -> Status {
     count_rejection(reason);
     let metadata: HashMap<String, String> =
         metadata.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
@@ -40,12 +40,12 @@ pub fn precondition(reason: &'static str, message: String, metadata: &[(&str, St
 }
 
 /// A receipt came after its exchange's deadline.
-pub fn too_late(expires: Timestamp, time: Timestamp) -> Status {
+pub(crate) fn too_late(expires: Timestamp, time: Timestamp) -> Status {
     let message = format!("the recipient's signed receipt arrived at {time}, but the deadline was {expires}");
     precondition("too_late", message, &[("expires_millis", expires.millis().to_string())])
 }
 
-pub fn too_early(time: Timestamp) -> Status {
+pub(crate) fn too_early(time: Timestamp) -> Status {
     precondition(
         "too_early",
         format!("at {time} the mail can't expire yet: its deadline and grace period have not passed"),
@@ -54,14 +54,14 @@ pub fn too_early(time: Timestamp) -> Status {
 }
 
 /// The caller is not a party to the exchange.
-pub fn stranger(message: String) -> Status {
+pub(crate) fn stranger(message: String) -> Status {
     count_rejection("stranger");
     let details = ErrorDetails::with_error_info("STRANGER", DOMAIN, HashMap::new());
     Status::with_error_details(Code::PermissionDenied, message, details)
 }
 
 /// There is currently no quorum. The client should retry later, or on another node.
-pub fn unavailable(message: impl Into<String>) -> Status {
+pub(crate) fn unavailable(message: impl Into<String>) -> Status {
     count_rejection("unavailable");
     let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(200)));
     Status::with_error_details(Code::Unavailable, message, details)
@@ -69,7 +69,7 @@ pub fn unavailable(message: impl Into<String>) -> Status {
 
 /// This node's disk is full, so it cannot decide new exchanges. As with a lost quorum, the client should retry later,
 /// or on another node.
-pub fn disk_full() -> Status {
+pub(crate) fn disk_full() -> Status {
     count_rejection("disk_full");
     let mut details = ErrorDetails::with_retry_info(Some(Duration::from_secs(1)));
     details.set_error_info("DISK_FULL", DOMAIN, HashMap::new());
@@ -79,7 +79,7 @@ pub fn disk_full() -> Status {
 }
 
 /// This node is overloaded. The client should retry after `retry_after`, or on another node.
-pub fn overloaded(reason: &str, retry_after: Duration) -> Status {
+pub(crate) fn overloaded(reason: &str, retry_after: Duration) -> Status {
     count_rejection("overloaded");
     overloaded_status(reason, retry_after)
 }
@@ -93,7 +93,7 @@ pub(crate) fn overloaded_status(reason: &str, retry_after: Duration) -> Status {
 }
 
 /// The request timed out. It may still take effect, and is safe to retry.
-pub fn deadline(waited: Duration) -> Status {
+pub(crate) fn deadline(waited: Duration) -> Status {
     count_rejection("deadline");
     let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(200)));
     let message = format!(
@@ -103,13 +103,13 @@ pub fn deadline(waited: Duration) -> Status {
     Status::with_error_details(Code::DeadlineExceeded, message, details)
 }
 
-pub fn internal(error: impl std::error::Error) -> Status {
+pub(crate) fn internal(error: impl std::error::Error) -> Status {
     tracing::error!(%error, "a request failed with an internal error");
     count_rejection("internal");
     Status::internal("internal error; see this server's log, and try another server")
 }
 
-pub fn evidence(field: &'static str, error: &evidence::Error) -> Status {
+pub(crate) fn evidence(field: &'static str, error: &evidence::Error) -> Status {
     use evidence::Error as E;
     let message = error.to_string();
     match error {
@@ -125,7 +125,7 @@ pub fn evidence(field: &'static str, error: &evidence::Error) -> Status {
     }
 }
 
-pub fn request(error: &request::Error) -> Status {
+pub(crate) fn request(error: &request::Error) -> Status {
     use request::Error as E;
     let message = error.to_string();
     match error {

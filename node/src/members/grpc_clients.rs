@@ -77,7 +77,7 @@ struct Member {
     share_requests: mpsc::Sender<SignatureShareRequest>,
 }
 
-pub struct MemberClients {
+pub(crate) struct MemberClients {
     index: u16,
     members: Vec<Member>,
     vote_receiver: Arc<ArcSwapOption<Box<dyn VoteReceiver>>>,
@@ -85,7 +85,7 @@ pub struct MemberClients {
 
 impl MemberClients {
     /// Prepares a connection to each member (the one to this server is never used), and starts the sender tasks.
-    pub fn start(view: &View, index: u16, credentials: &Credentials) -> Result<Arc<Self>, Error> {
+    pub(crate) fn start(view: &View, index: u16, credentials: &Credentials) -> Result<Arc<Self>, Error> {
         let vote_receiver = Arc::new(ArcSwapOption::empty());
         let (own_index, mut members) = (index, Vec::new());
         for (member, index) in view.members().iter().zip(0_u16..) {
@@ -140,16 +140,16 @@ impl MemberClients {
     }
 
     /// Sets the receiver of the votes and acknowledgements that members return when asked.
-    pub fn answer_to(&self, vote_receiver: impl VoteReceiver) {
+    pub(crate) fn answer_to(&self, vote_receiver: impl VoteReceiver) {
         self.vote_receiver.store(Some(Arc::new(Box::new(vote_receiver))));
     }
 
     /// Drops the vote receiver. It holds these clients too, and the reference cycle would leak both.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.vote_receiver.store(None);
     }
 
-    pub fn consensus(&self) -> Vec<ConsensusClient<MemberChannel>> {
+    pub(crate) fn consensus(&self) -> Vec<ConsensusClient<MemberChannel>> {
         self.members.iter().map(|member| member.consensus_client.clone()).collect()
     }
 
@@ -170,7 +170,7 @@ impl MemberClients {
     }
 
     /// Sends suspicions of the leader, or a pending command, to all other members. Failed calls are not retried.
-    pub async fn suspect(&self, request: SuspectRequest) {
+    pub(crate) async fn suspect(&self, request: SuspectRequest) {
         let calls = self.others().map(|(member, index)| {
             let (mut client, request) =
                 (member.peer_client.clone(), request_with_timeout(CALL_TIMEOUT, request.clone()));
@@ -201,7 +201,7 @@ impl MemberClients {
         async move { calls.await.into_iter().flatten().collect() }
     }
 
-    pub async fn forward(&self, leader: u16, command: &Command) -> Result<CommandResult, String> {
+    pub(crate) async fn forward(&self, leader: u16, command: &Command) -> Result<CommandResult, String> {
         let member = self.members.get(usize::from(leader)).ok_or("the leader is not a member")?;
         let (reply_to, receiver) = oneshot::channel();
         let forward = ForwardedCommand {
@@ -214,7 +214,11 @@ impl MemberClients {
     }
 
     /// Like `forward`, without a timeout, so that the command keeps its place in the leader's queue.
-    pub async fn forward_patiently(&self, leader: u16, command: &Command) -> Result<CommandResult, String> {
+    pub(crate) async fn forward_patiently(
+        &self,
+        leader: u16,
+        command: &Command,
+    ) -> Result<CommandResult, String> {
         let mut client =
             self.members.get(usize::from(leader)).ok_or("the leader is not a member")?.peer_client.clone();
         let response = Box::pin(client.forward(ForwardRequest { commands: vec![command.to_bytes()] })).await;

@@ -5,7 +5,7 @@
 //! [`crate::api::signature_replication`]. Both sides convert messages with `wire_format`.
 
 pub mod auth;
-pub mod error;
+pub(crate) mod error;
 pub(crate) mod grpc_clients;
 mod links;
 mod reply_budget;
@@ -25,24 +25,26 @@ use fairpost_witness::messages::quorum_certificate::QuorumCertificateBundle;
 use fairpost_witness::messages::{NewVotingRoundReply, ReceivedVote};
 use futures::future::BoxFuture;
 
-pub use self::grpc_clients::{EpochChannel, Error, MemberClients, for_epoch};
+pub(crate) use self::grpc_clients::Error;
+pub(crate) use self::grpc_clients::MemberClients;
+pub use self::grpc_clients::{EpochChannel, for_epoch};
 pub use self::reply_budget::MemberChannel;
 use crate::messages::{ReplicatedThresholdSignature, SignatureShareReply, SignatureShareRequestError};
 use crate::store::IdPage;
 
 /// Receives the votes and acknowledgements that other members return.
-pub trait VoteReceiver: Send + Sync + 'static {
+pub(crate) trait VoteReceiver: Send + Sync + 'static {
     fn hear_votes(&self, member: u16, votes: Vec<ReceivedVote>);
     fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<QuorumCertificateAck>>);
 }
 
 /// The result of a call to a member. The error is a message for logging.
-pub type CallFuture<T> = BoxFuture<'static, Result<T, String>>;
+pub(crate) type CallFuture<T> = BoxFuture<'static, Result<T, String>>;
 
 const UNREACHABLE_MESSAGE: &str = "the member is unreachable";
 
 /// Calls to the other members, addressed by index. The default implementations behave as if none were reachable.
-pub trait PeerRpcClient: Send + Sync + 'static {
+pub(crate) trait PeerRpcClient: Send + Sync + 'static {
     /// Broadcasts votes to the other members. Best effort: a member that misses votes requests them.
     fn cast(&self, votes: Vec<ReceivedVote>) {
         drop(votes);

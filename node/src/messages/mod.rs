@@ -5,20 +5,20 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{SignatureShare, Token};
 
 /// Maximum number of tokens sent or requested in one call.
-pub const TOKENS: usize = 500;
+pub(crate) const TOKENS: usize = 500;
 
 /// A member's reply to a request for its signature share, with the verdict that the share is for.
-pub type SignatureShareReply = Result<(Verdict, PartialOrFullSignature), SignatureShareRequestError>;
+pub(crate) type SignatureShareReply = Result<(Verdict, PartialOrFullSignature), SignatureShareRequestError>;
 
 #[derive(Clone, Copy, Debug)]
-pub enum PartialOrFullSignature {
+pub(crate) enum PartialOrFullSignature {
     Share(SignatureShare),
     /// The member already has the token.
     Token(Token),
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum SignatureShareRequestError {
+pub(crate) enum SignatureShareRequestError {
     /// The request failed, or its reply is unusable, for this reason.
     #[error("{0}")]
     None(String),
@@ -33,7 +33,7 @@ pub enum SignatureShareRequestError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicatedThresholdSignature {
+pub(crate) struct ReplicatedThresholdSignature {
     pub exchange: ExchangeId,
     /// The verdict that the token claims to prove.
     pub verdict: Verdict,

@@ -104,7 +104,7 @@ pub fn has_databases(data: &Path) -> bool {
 
 /// Deletes the databases in an epoch's `data` directory. Their large files are moved to the
 /// [trash](gradual_file_deletion) in `first_data`, the member's first data directory.
-pub fn delete_databases(data: &Path, first_data: &Path) -> io::Result<()> {
+pub(crate) fn delete_databases(data: &Path, first_data: &Path) -> io::Result<()> {
     databases(data).try_for_each(|path| {
         gradual_file_deletion::move_large_files_to_trash(&path, first_data);
         remove(&path)
@@ -113,7 +113,7 @@ pub fn delete_databases(data: &Path, first_data: &Path) -> io::Result<()> {
 
 /// Removes the directories of the epochs up to and including `last_epoch`, except those that are in use (they have a
 /// configuration file) or contain a later epoch's directory that is still needed.
-pub fn prune(data: &Path, last_epoch: u32) -> io::Result<()> {
+pub(crate) fn prune(data: &Path, last_epoch: u32) -> io::Result<()> {
     for (_, directory) in epoch_directories(data)?.into_iter().filter(|(epoch, _)| *epoch <= last_epoch) {
         let epoch_data = directory.join("data");
         prune(&epoch_data, last_epoch)?;
@@ -129,12 +129,12 @@ pub fn prune(data: &Path, last_epoch: u32) -> io::Result<()> {
     Ok(())
 }
 
-pub fn former_ports(data: &Path) -> BTreeSet<u16> {
+pub(crate) fn former_ports(data: &Path) -> BTreeSet<u16> {
     let text = fs::read_to_string(data.join(FORMER_PORTS_FILE)).unwrap_or_default();
     text.split_whitespace().filter_map(|port| port.parse().ok()).collect()
 }
 
-pub fn add_former_port(data: &Path, port: u16) -> io::Result<()> {
+pub(crate) fn add_former_port(data: &Path, port: u16) -> io::Result<()> {
     let ports: BTreeSet<u16> = former_ports(data).into_iter().chain([port]).collect();
     let lines: Vec<String> = ports.iter().map(|port| format!("{port}\n")).collect();
     atomic_file::write(&data.join(FORMER_PORTS_FILE), lines.concat().as_bytes())

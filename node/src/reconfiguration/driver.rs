@@ -49,7 +49,7 @@ const REQUESTER_HEAD_START: Duration = Duration::from_secs(2);
 
 /// Why a reconfiguration cannot proceed.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Files(#[from] epoch_files::Error),
     #[error(transparent)]
@@ -69,7 +69,7 @@ pub enum Error {
 }
 
 /// Drives reconfigurations on behalf of one running epoch's engine.
-pub struct ReconfigurationDriver {
+pub(crate) struct ReconfigurationDriver {
     pub index: u16,
     /// Signs the next view, which ends this epoch.
     pub ending: NextConfigSigner,
@@ -102,7 +102,7 @@ impl ReconfigurationDriver {
     /// # Errors
     ///
     /// If the epoch's files can't be read.
-    pub fn resume(self: &Arc<Self>) -> Result<(), Error> {
+    pub(crate) fn resume(self: &Arc<Self>) -> Result<(), Error> {
         let NextConfigSigner { files, trust, .. } = &self.ending;
         if let Some(agreed_config) = files.next(trust)? {
             tokio::spawn(Arc::clone(self).announce_view(agreed_config, Duration::ZERO));
@@ -113,13 +113,13 @@ impl ReconfigurationDriver {
     }
 
     /// The level of the epoch that is ending.
-    pub fn level(&self) -> fairpost_proto::feature_level::FeatureLevel {
+    pub(crate) fn level(&self) -> fairpost_proto::feature_level::FeatureLevel {
         self.ending.ledger.level(self.ending.trust.view())
     }
 
     /// Asks the other members to sign the view that this server's signer (`ending`) has signed, until a quorum has
     /// signed it, or this server learns of the next epoch from another.
-    pub async fn finish(self: Arc<Self>) {
+    pub(crate) async fn finish(self: Arc<Self>) {
         let mut newest_trust = self.newest.subscribe();
         let mut stop = self.halted.clone();
         let peers = match member_clients(self.ending.trust.view(), Some(self.index), &self.credentials) {
@@ -200,7 +200,7 @@ impl ReconfigurationDriver {
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn take_next(self: Arc<Self>, signed_config: ClusterSignedConfig) -> Result<(), Error> {
+    pub(crate) async fn take_next(self: Arc<Self>, signed_config: ClusterSignedConfig) -> Result<(), Error> {
         // Announce only after the members have had time to start their new engines.
         let delay = REQUESTER_HEAD_START * 2 + staggered_start::delay(self.index);
         self.adopt_next_view(signed_config, delay).await
@@ -251,7 +251,7 @@ impl ReconfigurationDriver {
     /// # Errors
     ///
     /// If the epoch's files can't be read or written.
-    pub fn prepare_agreed(&self, next_trust: &Trust) -> Result<bool, Error> {
+    pub(crate) fn prepare_agreed(&self, next_trust: &Trust) -> Result<bool, Error> {
         // The change is either the last one prepared here, or the one in the request that this server has signed.
         let signed_change =
             self.ending.files.asked()?.and_then(|request| ApprovedChange::parse(&request.change).ok());
@@ -307,7 +307,7 @@ impl ReconfigurationDriver {
 
 /// Sets the epoch's end time in `tenure`, from the next view that this server has signed and from the one that a quorum
 /// has.
-pub fn end_epoch(
+pub(crate) fn end_epoch(
     tenure: &EpochTimeRange,
     locally_signed_view: Option<&SignedNextConfig>,
     agreed_config: Option<&ClusterSignedConfig>,

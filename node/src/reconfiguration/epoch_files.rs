@@ -96,7 +96,7 @@ impl EpochFilePaths {
     /// Fails if a marker that restricts voting cannot be read, so that an I/O error is not taken for its absence.
     ///
     /// Claims are such a promise too, in a directory that the migration could not read at the start.
-    pub fn check_markers(&self) -> Result<(), Error> {
+    pub(crate) fn check_markers(&self) -> Result<(), Error> {
         if may_exist(&self.unmigrated_claims) {
             let source = io::Error::other("the file is not migrated yet: restart the server");
             return Err(Error::Io { path: self.unmigrated_claims.clone(), source });
@@ -107,26 +107,26 @@ impl EpochFilePaths {
     }
 
     /// Whether this reconfiguration was cancelled on this server.
-    pub fn is_cancelled(&self, change: Digest) -> Result<bool, Error> {
+    pub(crate) fn is_cancelled(&self, change: Digest) -> Result<bool, Error> {
         Ok(read_digests(&self.cancelled_changes)?.contains(&change))
     }
 
     /// Durably records that this reconfiguration was cancelled on this server.
-    pub fn cancel(&self, change: Digest) -> Result<(), Error> {
+    pub(crate) fn cancel(&self, change: Digest) -> Result<(), Error> {
         add_digest(&self.cancelled_changes, change)
     }
 
     /// Whether the operators have overridden this reconfiguration's expiry and cancellations.
-    pub fn is_reinstated(&self, change: Digest) -> Result<bool, Error> {
+    pub(crate) fn is_reinstated(&self, change: Digest) -> Result<bool, Error> {
         Ok(read_digests(&self.reinstated_changes)?.contains(&change))
     }
 
-    pub fn reinstate(&self, change: Digest) -> Result<(), Error> {
+    pub(crate) fn reinstate(&self, change: Digest) -> Result<(), Error> {
         add_digest(&self.reinstated_changes, change)
     }
 
     /// The request for which this server is signing, or has signed, the next view.
-    pub fn asked(&self) -> Result<Option<EndEpochRequest>, Error> {
+    pub(crate) fn asked(&self) -> Result<Option<EndEpochRequest>, Error> {
         let Some(bytes) = read_if_exists(&self.signed_request)? else { return Ok(None) };
         let corruption_error = |error: prost::DecodeError| Error::Damaged {
             path: self.signed_request.clone(),
@@ -136,12 +136,12 @@ impl EpochFilePaths {
     }
 
     /// Durably records the request for which this server is about to sign.
-    pub fn put_asked(&self, request: &EndEpochRequest) -> Result<(), Error> {
+    pub(crate) fn put_asked(&self, request: &EndEpochRequest) -> Result<(), Error> {
         write_atomically(&self.signed_request, &request.encode_to_vec())
     }
 
     /// Which view this server has signed as the next one, if any.
-    pub fn successor(&self, trust: &Trust) -> Result<Option<SignedNextConfig>, Error> {
+    pub(crate) fn successor(&self, trust: &Trust) -> Result<Option<SignedNextConfig>, Error> {
         let Some((view, start_bytes)) = read_pair(&self.locally_signed_view)? else { return Ok(None) };
         let corruption_error =
             |problem: String| Error::Damaged { path: self.locally_signed_view.clone(), problem };
@@ -153,7 +153,7 @@ impl EpochFilePaths {
     }
 
     /// Durably records the view that this server is signing, and its start time.
-    pub fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Error> {
+    pub(crate) fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Error> {
         write_pair(
             &self.locally_signed_view,
             successor.view.bytes(),
@@ -163,7 +163,7 @@ impl EpochFilePaths {
 
     /// This server's signature share on the next view. It is stored because it may be requested after the key share is
     /// erased.
-    pub fn signature(&self) -> Result<Option<SignatureShare>, Error> {
+    pub(crate) fn signature(&self) -> Result<Option<SignatureShare>, Error> {
         let corruption_error =
             |problem: String| Error::Damaged { path: self.signature_share.clone(), problem };
         read_if_exists(&self.signature_share)?
@@ -171,18 +171,18 @@ impl EpochFilePaths {
             .transpose()
     }
 
-    pub fn put_signature(&self, share: &SignatureShare) -> Result<(), Error> {
+    pub(crate) fn put_signature(&self, share: &SignatureShare) -> Result<(), Error> {
         write_atomically(&self.signature_share, &share.to_bytes())
     }
 
     /// Whether this server has stopped voting and giving signature shares in this epoch.
-    pub fn is_frozen(&self) -> bool {
+    pub(crate) fn is_frozen(&self) -> bool {
         self.frozen_marker.exists()
     }
 
     /// Like [`Self::is_frozen`], but also true if the marker cannot be looked up. That is enough to forbid votes, but
     /// not to permit closings.
-    pub fn may_be_frozen(&self) -> bool {
+    pub(crate) fn may_be_frozen(&self) -> bool {
         may_exist(&self.frozen_marker)
     }
 
@@ -191,7 +191,7 @@ impl EpochFilePaths {
     }
 
     /// Whether nothing needs this epoch's shares any more.
-    pub fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.shares_unneeded_marker.exists()
     }
 
@@ -208,7 +208,7 @@ impl EpochFilePaths {
     }
 
     /// Durably stores the next epoch's trust file and the proof of its start.
-    pub fn put_next(&self, next: &ClusterSignedConfig) -> Result<(), Error> {
+    pub(crate) fn put_next(&self, next: &ClusterSignedConfig) -> Result<(), Error> {
         write_pair(&self.next_config, &next.trust.to_bytes(), &next.start_proof)
     }
 
@@ -282,12 +282,12 @@ impl EpochFilePaths {
     }
 
     /// Whether this epoch's ledger has ever been copied to the history store.
-    pub fn is_copied(&self) -> bool {
+    pub(crate) fn is_copied(&self) -> bool {
         self.ledger_copied_marker.exists()
     }
 
     /// Durably records that this epoch's ledger was copied to the history store.
-    pub fn put_copied(&self) -> Result<(), Error> {
+    pub(crate) fn put_copied(&self) -> Result<(), Error> {
         write_atomically(&self.ledger_copied_marker, b"")
     }
 
@@ -297,7 +297,7 @@ impl EpochFilePaths {
     }
 
     /// Whether this epoch has retired automatically, so that its databases are to be deleted.
-    pub fn is_archived(&self) -> bool {
+    pub(crate) fn is_archived(&self) -> bool {
         self.auto_retired_marker.exists()
     }
 
@@ -310,7 +310,7 @@ impl EpochFilePaths {
     /// retired it with version 0.1.0-2, it must until the ledger is copied to the history, because that version's
     /// archive lacks the log, and the tokens that have no quorum certificate. That is possible only if the owner has
     /// kept the databases, which that version's manual said to remove.
-    pub fn needs_engine(&self) -> bool {
+    pub(crate) fn needs_engine(&self) -> bool {
         let has_databases =
             || self.ledger_copied_marker.with_file_name(crate::store::DatabaseKind::Witness.name()).exists();
         match (self.auto_retired_marker.exists(), self.manually_retired_marker.exists(), self.is_copied()) {
@@ -321,7 +321,7 @@ impl EpochFilePaths {
     }
 
     /// Whether the server's owner has retired the previous epoch manually, so that its handover may never happen.
-    pub fn is_before_retired(&self) -> bool {
+    pub(crate) fn is_before_retired(&self) -> bool {
         self.previous_retired_marker.exists()
     }
 
@@ -332,11 +332,11 @@ impl EpochFilePaths {
 
     /// Whether this server has yet to inherit the revocations. An epoch that began before version 0.3.0 has them in its
     /// log, and no such marker.
-    pub fn awaits_revocations(&self) -> bool {
+    pub(crate) fn awaits_revocations(&self) -> bool {
         may_exist(&self.awaits_revocations_marker)
     }
 
-    pub fn set_awaits_revocations(&self, awaits: bool) -> Result<(), Error> {
+    pub(crate) fn set_awaits_revocations(&self, awaits: bool) -> Result<(), Error> {
         let path = &self.awaits_revocations_marker;
         if awaits {
             return write_atomically(path, b"");
@@ -346,23 +346,23 @@ impl EpochFilePaths {
     }
 
     /// Whether this server has entered the epoch late, without whatever it may once have stored of it.
-    pub fn is_rejoined(&self) -> bool {
+    pub(crate) fn is_rejoined(&self) -> bool {
         may_exist(&self.rejoined_marker)
     }
 
     /// Durably records that this server has entered the epoch late, and may have forgotten its votes in it.
-    pub fn put_rejoined(&self) -> Result<(), Error> {
+    pub(crate) fn put_rejoined(&self) -> Result<(), Error> {
         write_atomically(&self.rejoined_marker, b"")
     }
 
     /// Whether this server takes part in this reconfiguration without its locked key share.
-    pub fn is_old_share_forgone(&self, change: Digest) -> bool {
+    pub(crate) fn is_old_share_forgone(&self, change: Digest) -> bool {
         read_if_exists(&self.old_share_forgone_marker)
             .is_ok_and(|content| content.is_some_and(|content| content == change.as_bytes()))
     }
 
     /// Durably records that this server takes part in `change` without its locked key share.
-    pub fn put_old_share_forgone(&self, change: Digest) -> Result<(), Error> {
+    pub(crate) fn put_old_share_forgone(&self, change: Digest) -> Result<(), Error> {
         write_atomically(&self.old_share_forgone_marker, change.as_bytes())
     }
 }

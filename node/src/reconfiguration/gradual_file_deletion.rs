@@ -53,7 +53,7 @@ pub(crate) async fn discard(directory: PathBuf, data: PathBuf) -> io::Result<()>
 }
 
 /// Deletes the files that are now in the trash in `data`.
-pub async fn empty(data: PathBuf) {
+pub(crate) async fn empty(data: PathBuf) {
     delete_paced(data.join(TRASH_DIRECTORY), sleep).await;
 }
 

@@ -54,7 +54,7 @@ enum Error {
     Witness(#[from] signing::Error),
 }
 
-pub struct Options {
+pub(crate) struct Options {
     pub index: u16,
     pub trust: Arc<Trust>,
     pub files: EpochFilePaths,
@@ -77,7 +77,7 @@ pub struct Options {
 
 /// This server's part in the handovers at the start and the end of its epoch. Clones share the same state.
 #[derive(Clone)]
-pub struct EpochHandover {
+pub(crate) struct EpochHandover {
     options: Arc<Options>,
     /// Whether nothing needs this epoch's key shares any more.
     shares_unneeded: Arc<AtomicBool>,
@@ -87,7 +87,7 @@ pub struct EpochHandover {
 }
 
 impl EpochHandover {
-    pub fn new(options: Options) -> Self {
+    pub(crate) fn new(options: Options) -> Self {
         let shares_unneeded = Arc::new(options.files.is_settled().into());
         let Options { ledger, witness, history, inheritance: importer, .. } = &options;
         let exporter = StateExporter::new(ledger.clone(), witness.clone(), history.clone(), importer.clone());
@@ -99,7 +99,7 @@ impl EpochHandover {
     }
 
     /// The next epoch's start time, which is this epoch's end, and this server's progress in the handover.
-    pub fn next_epoch(&self) -> Option<NextEpoch> {
+    pub(crate) fn next_epoch(&self) -> Option<NextEpoch> {
         let tenure = self.options.ledger.tenure();
         tenure.end_time().map(|end| NextEpoch {
             from_millis: end.last_creation_time.millis(),
@@ -111,7 +111,7 @@ impl EpochHandover {
     }
 
     /// When this epoch began; none if it is the first.
-    pub fn begins(&self) -> Option<Timestamp> {
+    pub(crate) fn begins(&self) -> Option<Timestamp> {
         self.options.begun.as_ref().map(|signed_config| signed_config.starts_at)
     }
 
@@ -126,25 +126,25 @@ impl EpochHandover {
     }
 
     /// The proof of when this epoch began; none if it is the first.
-    pub fn starts(&self) -> Option<Vec<u8>> {
+    pub(crate) fn starts(&self) -> Option<Vec<u8>> {
         self.options.begun.as_ref().map(|signed_config| signed_config.start_proof.clone())
     }
 
     /// The importer of the previous epoch's mails, whose results other members may ask for. `None` if there is none, or
     /// if this server may have signed more than it remembers.
-    pub fn importer(&self) -> Option<Arc<StateImporter>> {
+    pub(crate) fn importer(&self) -> Option<Arc<StateImporter>> {
         self.options.inheritance.clone().filter(|_| !self.options.witness.may_have_lost_state())
     }
 
     /// When the last exchange of this epoch expires, once its end time is agreed.
-    pub fn last_deadline(&self) -> Option<Timestamp> {
+    pub(crate) fn last_deadline(&self) -> Option<Timestamp> {
         let end = self.options.ledger.tenure().end_time().filter(|end| end.is_agreed)?;
         Some(fairpost_proto::epoch::last_deadline(self.options.trust.view(), end.last_creation_time))
     }
 
     /// When the last exchange of the previous epoch expires. `None` if there is no such epoch, or its members were
     /// lost.
-    pub fn previous_epoch_last_deadline(&self) -> Option<Timestamp> {
+    pub(crate) fn previous_epoch_last_deadline(&self) -> Option<Timestamp> {
         self.options
             .begun
             .as_ref()
@@ -154,32 +154,32 @@ impl EpochHandover {
 
     /// Whether this epoch has stopped waiting for the previous one: that was lost or manually retired, or its last
     /// deadline has passed.
-    pub fn has_given_up_before(&self) -> bool {
+    pub(crate) fn has_given_up_before(&self) -> bool {
         self.previous_epoch_last_deadline()
             .is_none_or(|deadline| deadline < self.options.ledger.state().time.min(clock::now()))
             || self.options.files.is_before_retired()
     }
 
     /// Whether this epoch needs nothing more from the previous one to decide the exchanges that it left open.
-    pub fn has_taken_over(&self) -> bool {
+    pub(crate) fn has_taken_over(&self) -> bool {
         let tenure = self.options.ledger.tenure();
         tenure.revocations().is_complete() && (tenure.has_taken_over() || self.has_given_up_before())
     }
 
     /// Whether the state transfer into this epoch is complete, and the history on which it relies is intact.
-    pub fn has_complete_closings(&self) -> bool {
+    pub(crate) fn has_complete_closings(&self) -> bool {
         self.options.inheritance.as_ref().is_some_and(|importer| importer.complete_since().is_some())
     }
 
     /// Whether this epoch will never be allowed to decide an exchange of an earlier one: that epoch retains it, or
     /// nothing more is expected from the old members.
-    pub fn can_never_take_over(&self, exchange: &ExchangeId, created_at: Timestamp) -> bool {
+    pub(crate) fn can_never_take_over(&self, exchange: &ExchangeId, created_at: Timestamp) -> bool {
         self.options.ledger.tenure().inherited_status(exchange, created_at) == InheritedMailStatus::Earlier
             || self.has_given_up_before()
     }
 
     /// Imports from the previous epoch and, when this one ends, hands over to the next.
-    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         let Options { ledger, witness, inheritance: importer, .. } = &*self.options;
         let import = async {
             if let Some(importer) = importer {
@@ -200,7 +200,7 @@ impl EpochHandover {
 
     /// Returns the exporter that serves this member's closings to the next epoch, once this server has frozen. Waits
     /// briefly for the freeze. Fails at once if this server cannot give closings.
-    pub async fn closer(&self) -> Result<&StateExporter, Status> {
+    pub(crate) async fn closer(&self) -> Result<&StateExporter, Status> {
         if !self.options.witness.engine(SigningEngine::gives_closings) {
             let message = "this server cannot determine what it signed under the requested cluster \
                 configuration (epoch)";
@@ -217,7 +217,7 @@ impl EpochHandover {
 
     /// Waits until a quorum of the newest epoch has synced the revocation of `certificate`, so that every later epoch
     /// inherits it. This server's ledger must have recorded it already.
-    pub async fn acknowledge_revocation(&self, certificate: Digest) {
+    pub(crate) async fn acknowledge_revocation(&self, certificate: Digest) {
         let Options { index, trust, history, credentials, .. } = &*self.options;
         if let Some(own_member) = trust.view().members().get(usize::from(*index)) {
             revocations::acknowledge(

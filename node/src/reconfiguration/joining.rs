@@ -159,7 +159,7 @@ pub fn check_not_stale(change: &Change, trust: &Trust) -> Result<(), Error> {
 }
 
 /// The digest of the reconfiguration that starts, or started, the epoch with this configuration.
-pub fn change_of(config: &Config) -> Option<Digest> {
+pub(crate) fn change_of(config: &Config) -> Option<Digest> {
     let mut files = [config.joins.as_ref()?.change.clone(), delivered_change_path(config)].into_iter();
     let text = armor::text(&files.find_map(|path| std::fs::read(path).ok())?);
     Some(ApprovedChange::parse(&armor::decode(armor::CHANGE, &text).ok()?).ok()?.change().digest())
@@ -180,7 +180,7 @@ fn delivered_change_path(config: &Config) -> PathBuf {
 /// # Errors
 ///
 /// If the operators have not approved it, it does not include this server, or the disk fails.
-pub fn take_change(
+pub(crate) fn take_change(
     config: &Config,
     identity: &IdentityKey,
     trust: &Trust,
@@ -215,7 +215,7 @@ fn read_trust(path: &Path) -> Result<Trust, Error> {
 
 /// A server that is joining the next epoch. Clones share the same state.
 #[derive(Clone)]
-pub struct JoiningServer(Arc<Inner>);
+pub(crate) struct JoiningServer(Arc<Inner>);
 
 struct Inner {
     config: Config,
@@ -234,7 +234,7 @@ struct Inner {
 }
 
 /// A member's next resharing messages, or why it cannot continue.
-pub struct KeyResharingReply {
+pub(crate) struct KeyResharingReply {
     pub messages: Vec<Vec<u8>>,
     /// Why this member cannot continue the resharing, if so.
     pub lost: Option<String>,
@@ -247,7 +247,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If the previous key share or the saved resharing state can't be read.
-    pub fn new(
+    pub(crate) fn new(
         config: &Config,
         trust: Trust,
         change: ApprovedChange,
@@ -293,7 +293,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If the passphrase is wrong.
-    pub fn open(&self, passphrase: Passphrase) -> Result<(), Error> {
+    pub(crate) fn open(&self, passphrase: Passphrase) -> Result<(), Error> {
         if let Some(share) = self.old_share() {
             share.unlock(Some(&passphrase))?;
         } else if self.0.old_share.is_some() && self.0.passphrase.lock().is_some() {
@@ -314,13 +314,13 @@ impl JoiningServer {
         self.0.old_share.as_ref().filter(|_| !is_forgone || self.0.config.passphrase.is_none())
     }
 
-    pub fn has_old_share(&self) -> bool {
+    pub(crate) fn has_old_share(&self) -> bool {
         self.old_share().is_some()
     }
 
     /// Whether this server may give up its locked old share: the owner has configured a new passphrase, and no
     /// resharing state is encrypted yet.
-    pub fn may_forgo_old_share(&self) -> bool {
+    pub(crate) fn may_forgo_old_share(&self) -> bool {
         self.is_locked() && !self.0.secrets_file.is_encrypted() && self.0.config.passphrase.is_some()
     }
 
@@ -330,7 +330,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If no passphrase file is configured, or the disk fails.
-    pub fn forgo_old_share(&self) -> Result<bool, Error> {
+    pub(crate) fn forgo_old_share(&self) -> Result<bool, Error> {
         let config = &self.0.config;
         let configured_passphrase = read_passphrase(config.passphrase.as_deref().ok_or(Error::Locked)?)?;
         let mut passphrase = self.0.passphrase.lock();
@@ -344,18 +344,18 @@ impl JoiningServer {
     }
 
     /// Whether the resharing must wait for a passphrase, because the old share or the saved secrets are encrypted.
-    pub fn is_locked(&self) -> bool {
+    pub(crate) fn is_locked(&self) -> bool {
         let is_locked = self.old_share().is_some_and(|share| share.held() == KeyShareAvailability::Locked);
         self.0.passphrase.lock().is_none() && (is_locked || self.0.secrets_file.is_encrypted())
     }
 
     /// Removes and returns the passphrase of the new key share's file, if there is one.
-    pub fn take_passphrase(&self) -> Option<Passphrase> {
+    pub(crate) fn take_passphrase(&self) -> Option<Passphrase> {
         self.0.passphrase.lock().take()
     }
 
     /// The reconfiguration as reported to operators, or `None` once it has expired.
-    pub fn pending(&self) -> Option<PendingChange> {
+    pub(crate) fn pending(&self) -> Option<PendingChange> {
         let change = self.0.change.change();
         (clock::now().seconds() <= change.until().seconds()).then(|| PendingChange {
             change: change.digest().as_bytes().to_vec(),
@@ -363,12 +363,12 @@ impl JoiningServer {
         })
     }
 
-    pub fn change(&self) -> &ApprovedChange {
+    pub(crate) fn change(&self) -> &ApprovedChange {
         &self.0.change
     }
 
     /// Whether this server joins through this reconfiguration.
-    pub fn is_of(&self, change: &ApprovedChange) -> bool {
+    pub(crate) fn is_of(&self, change: &ApprovedChange) -> bool {
         self.0.change.change().digest() == change.change().digest()
     }
 
@@ -378,7 +378,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// As [`take_change`].
-    pub fn take_other(&self, trust: &Trust, change: &ApprovedChange) -> Result<bool, Error> {
+    pub(crate) fn take_other(&self, trust: &Trust, change: &ApprovedChange) -> Result<bool, Error> {
         let Inner { config, identity, .. } = &*self.0;
         let has_configured_change = config.joins.as_ref().is_some_and(|joins| joins.change.exists());
         if !has_configured_change {
@@ -393,7 +393,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If the transcript is invalid, or the disk fails.
-    pub fn reshare(&self, transcript: &[u8]) -> Result<KeyResharingReply, Error> {
+    pub(crate) fn reshare(&self, transcript: &[u8]) -> Result<KeyResharingReply, Error> {
         let transcript = ResharingTranscript::parse(transcript)?;
         if transcript.change().change().digest() != self.0.change.change().digest() {
             return Err(Error::OtherChange);
@@ -460,7 +460,7 @@ impl JoiningServer {
     ///
     /// If the reconfiguration is not a disaster recovery (`NoLoss`), or this server has none of these new shares
     /// (`NotOfThese`).
-    pub fn sign_after_loss(&self, shares: &NewShares) -> Result<(View, SignatureShare), Error> {
+    pub(crate) fn sign_after_loss(&self, shares: &NewShares) -> Result<(View, SignatureShare), Error> {
         let (trust, change) = (&self.0.trust, self.0.change.change());
         if change.loss().is_none() {
             return Err(Error::NoLoss);
@@ -479,7 +479,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If the disk fails.
-    pub fn align_start(&self, requested_start: Option<Timestamp>) -> Result<Option<Timestamp>, Error> {
+    pub(crate) fn align_start(&self, requested_start: Option<Timestamp>) -> Result<Option<Timestamp>, Error> {
         let files = EpochFilePaths::new(&self.0.config.data);
         let secrets = self.0.secrets.lock();
         let stored_start = files.start_after_loss()?;
@@ -501,7 +501,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If this is not the epoch that the reconfiguration leads to, or the disk fails.
-    pub fn begin(&self, signed_config: &ClusterSignedConfig) -> Result<(), Error> {
+    pub(crate) fn begin(&self, signed_config: &ClusterSignedConfig) -> Result<(), Error> {
         let (config, view) = (&self.0.config, signed_config.trust.view());
         let expected = self.0.change.change().epoch();
         if signed_config.trust.cluster() != self.0.trust.cluster() || view.epoch() != expected {

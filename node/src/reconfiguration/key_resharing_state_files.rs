@@ -43,6 +43,6 @@ pub(super) fn list(data: &Path) -> Result<Vec<state_file::StateFile>, Error> {
 /// # Errors
 ///
 /// If the disk fails.
-pub fn erase(data: &Path) -> Result<(), Error> {
+pub(crate) fn erase(data: &Path) -> Result<(), Error> {
     list(data)?.iter().try_for_each(state_file::StateFile::erase)
 }

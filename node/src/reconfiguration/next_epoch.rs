@@ -48,7 +48,7 @@ const DERIVED_CONFIG_NOTICE: &str = "# Derived at each start from the member's c
 
 /// Why the next epoch cannot be prepared.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("this server is not listed as a member in the cluster configuration that it runs")]
     NoMember,
     #[error(transparent)]
@@ -66,7 +66,7 @@ pub enum Error {
 }
 
 /// What a member's epochs have in common.
-pub struct StateKeptAcrossEpochs {
+pub(crate) struct StateKeptAcrossEpochs {
     /// The member's configuration, which is that of its first epoch.
     pub config: Config,
     pub identity: Arc<IdentityKey>,
@@ -80,18 +80,18 @@ pub struct StateKeptAcrossEpochs {
 }
 
 impl StateKeptAcrossEpochs {
-    pub fn new(config: Config, identity: Arc<IdentityKey>) -> Self {
+    pub(crate) fn new(config: Config, identity: Arc<IdentityKey>) -> Self {
         let (changed, ports, joining, write_lock) = Default::default();
         Self { config, identity, changed, ports, joining, write_lock }
     }
 
     /// The reconfiguration that is pending on this server.
-    pub fn pending_change(&self) -> Option<PendingChange> {
+    pub(crate) fn pending_change(&self) -> Option<PendingChange> {
         self.joining.lock().as_ref().and_then(JoiningServer::pending)
     }
 
     /// Whether this member has a directory for this epoch, or has none of its own yet.
-    pub fn is_prepared(&self, epoch: u32) -> bool {
+    pub(crate) fn is_prepared(&self, epoch: u32) -> bool {
         let mut later_epochs = directory_layout::later_epochs(&self.config.data).into_iter();
         !self.config.trust.exists() || later_epochs.any(|(prepared_epoch, _)| prepared_epoch == epoch)
     }
@@ -113,7 +113,12 @@ impl StateKeptAcrossEpochs {
 
     /// Derives the configuration of the epoch in `directory` from the member's main one. Also updates the copy in that
     /// directory, which older command-line tools read.
-    pub fn config_of(&self, directory: &Path, trust: &Trust, old_share_path: &Path) -> Result<Config, Error> {
+    pub(crate) fn config_of(
+        &self,
+        directory: &Path,
+        trust: &Trust,
+        old_share_path: &Path,
+    ) -> Result<Config, Error> {
         let _guard = self.write_lock.lock();
         let (_, member) = read_card(directory)?
             .ok_or_else(|| corruption_error(&directory.join(CARD_FILE), "the file is missing"))?;
@@ -142,7 +147,7 @@ impl StateKeptAcrossEpochs {
 
 /// Prepares the epoch that follows one engine's.
 #[derive(Clone)]
-pub struct NextEpochPreparer {
+pub(crate) struct NextEpochPreparer {
     /// The state that all of this member's epochs share.
     pub succession: Arc<StateKeptAcrossEpochs>,
     /// The engine's configuration and trust.
@@ -169,7 +174,7 @@ impl NextEpochPreparer {
     /// # Errors
     ///
     /// If the epoch's files can't be read.
-    pub fn card(&self) -> Result<Vec<u8>, Error> {
+    pub(crate) fn card(&self) -> Result<Vec<u8>, Error> {
         self.sign_card(self.succession.original_member(&self.trust)?.address.clone())
     }
 
@@ -189,7 +194,7 @@ impl NextEpochPreparer {
     /// # Errors
     ///
     /// If the reconfiguration is not approved, another one has already led to the next epoch here, or the disk fails.
-    pub fn prepare(&self, approved_change: &ApprovedChange) -> Result<bool, Error> {
+    pub(crate) fn prepare(&self, approved_change: &ApprovedChange) -> Result<bool, Error> {
         let change = approved_change.agreed(&self.trust)?;
         let _guard = self.succession.write_lock.lock();
         let directory = self.directory();
@@ -229,7 +234,7 @@ impl NextEpochPreparer {
     }
 
     /// The reconfiguration that was prepared last, even if it was cancelled since.
-    pub fn last_prepared(&self) -> Result<Option<ApprovedChange>, Error> {
+    pub(crate) fn last_prepared(&self) -> Result<Option<ApprovedChange>, Error> {
         read_change(&self.directory())
     }
 
@@ -240,7 +245,7 @@ impl NextEpochPreparer {
     /// # Errors
     ///
     /// If the disk fails.
-    pub fn cancel(&self, change: Digest) -> Result<(), Error> {
+    pub(crate) fn cancel(&self, change: Digest) -> Result<(), Error> {
         let _guard = self.succession.write_lock.lock();
         let directory = self.directory();
         if is_prepared_for(&directory, change)? && !directory.join(TRUST_FILE).exists() {

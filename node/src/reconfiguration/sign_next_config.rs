@@ -25,7 +25,7 @@ use crate::host::clock;
 use crate::signing;
 use crate::store::Ledger;
 
-pub type Error = next_view::Error<epoch_files::Error, signing::Error>;
+pub(crate) type Error = next_view::Error<epoch_files::Error, signing::Error>;
 
 impl From<epoch_files::Error> for Error {
     fn from(error: epoch_files::Error) -> Self {
@@ -35,7 +35,7 @@ impl From<epoch_files::Error> for Error {
 
 /// Who asks a server to end its epoch.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum SignatureRequester {
+pub(crate) enum SignatureRequester {
     Operator,
     Member,
 }
@@ -83,7 +83,7 @@ impl NextViewStore for RequestFiles<'_> {
 }
 
 /// This server's signatures on the next view and its start time.
-pub struct ConfigSignatureShare {
+pub(crate) struct ConfigSignatureShare {
     pub view: View,
     pub share: SignatureShare,
     pub start: Signed<EpochStart>,
@@ -93,7 +93,7 @@ pub struct ConfigSignatureShare {
     pub is_new: bool,
 }
 
-pub struct NextConfigSigner {
+pub(crate) struct NextConfigSigner {
     pub trust: Arc<Trust>,
     pub identity: Arc<IdentityKey>,
     pub witness: signing::SigningHandle,
@@ -106,7 +106,7 @@ pub struct NextConfigSigner {
 impl NextConfigSigner {
     /// Signs the next view and its start, which ends this epoch: the view that this server has signed before, or else
     /// the requested one if [`NextViewRules::choose`] permits it.
-    pub fn sign_next_view(
+    pub(crate) fn sign_next_view(
         &self,
         request: &EndEpochRequest,
         caller: SignatureRequester,
@@ -157,7 +157,7 @@ impl NextConfigSigner {
     }
 
     /// A future date that keeps the next epoch from starting soon: see [`NextViewRules::blocking_future_date`].
-    pub fn blocking_future_date(&self) -> Result<Option<Timestamp>, Error> {
+    pub(crate) fn blocking_future_date(&self) -> Result<Option<Timestamp>, Error> {
         let files = &RequestFiles(self, &EndEpochRequest::default());
         NextViewRules {
             trust: &self.trust,
@@ -174,7 +174,7 @@ impl NextConfigSigner {
     /// # Errors
     ///
     /// If too few operators have signed, or the disk fails.
-    pub fn reinstate(
+    pub(crate) fn reinstate(
         &self,
         approved_change: &ApprovedChange,
         reinstatements: &[Signed<Reinstatement>],
@@ -193,7 +193,7 @@ impl NextConfigSigner {
     /// # Errors
     ///
     /// If the disk fails.
-    pub fn cancel(&self, change: Digest) -> Result<bool, Error> {
+    pub(crate) fn cancel(&self, change: Digest) -> Result<bool, Error> {
         let _guard = self.writing.lock();
         if self.files.successor(&self.trust)?.is_some() || self.files.is_reinstated(change)? {
             return Ok(true);

@@ -49,7 +49,7 @@ const ERASURE_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// How many exchanges are looked at in one step.
 pub(crate) const BATCH_SIZE: usize = 256;
 
-pub struct RetentionTask {
+pub(crate) struct RetentionTask {
     ledger: Ledger,
     witness: Option<signing::store::Store>,
     retention: Span,
@@ -57,7 +57,7 @@ pub struct RetentionTask {
 
 impl RetentionTask {
     /// Creates a task that deletes evidence older than `retention` from this ledger and witness store.
-    pub const fn new(ledger: Ledger, witness: signing::store::Store, retention: Span) -> Self {
+    pub(crate) const fn new(ledger: Ledger, witness: signing::store::Store, retention: Span) -> Self {
         Self { ledger, witness: Some(witness), retention }
     }
 
@@ -67,7 +67,7 @@ impl RetentionTask {
     }
 
     /// Until `stop`, periodically deletes expired evidence from the databases, and erases it from their files.
-    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         let mut next_scan_at = Instant::now();
         loop {
             let mut result = tokio::select! {
@@ -243,7 +243,7 @@ fn bundle_retention(
     Ok(ledger.token(exchange, leaf.verdict)?.map(|_| BundleRetention::Ended))
 }
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_counter!(
         "fairpost_evidence_dropped_total",
         "Exchanges whose signed evidence was deleted at the end of the retention period."

@@ -6,7 +6,7 @@
 //! and tells all that theirs is committed. No wrong result leaves the cluster, but progress stops: an isolated member
 //! can follow no leader, and the others may need its vote.
 //!
-//! 1. **Detect.** Entries that do not follow the local log raise [`LogDivergenceNotifier`]. The witness compares the
+//! 1. **Detect.** Entries that do not follow the local log raise `LogDivergenceNotifier`. The witness compares the
 //!    others' signatures, queries those that are ahead, and finds that more than `f` have a different log
 //!    (the witness's `log_fork_detection`).
 //! 2. **Plan** ([`plan`]). The server syncs the ledger, and then records the truncation point: its last checkpoint, the
@@ -49,7 +49,7 @@
 //! - A round that was opened in the branch is reopened (`a_truncated_round_is_opened_again`),
 //!   even if the ledger is lost before the truncation (`a_promise_stores_the_previous_rounds_opening`).
 
-pub mod equivocation;
+pub(crate) mod equivocation;
 mod operator_commands;
 pub(crate) mod restart_limit;
 
@@ -75,8 +75,6 @@ use crate::consensus::LogStore;
 use crate::host::clock;
 use crate::signing::store::{ForkedLogEntry, Store};
 use crate::store::Ledger;
-
-pub use crate::signing::LogDivergenceNotifier;
 
 /// Approximate number of bytes of a fork that are truncated in one step.
 pub(super) const TRUNCATION_STEP_BYTES: usize = 8 << 20;
@@ -206,7 +204,7 @@ pub(crate) fn first_index_after(sequence: u64, ledger: &Ledger) -> Result<u64, E
 }
 
 /// Syncs the ledger, and durably schedules a truncation to its entry `truncate_to` for the next start.
-pub async fn plan(truncate_to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error> {
+pub(crate) async fn plan(truncate_to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error> {
     ledger.probe().await?;
     Ok(log.plan(truncate_to).await?)
 }
@@ -219,7 +217,7 @@ pub async fn plan(truncate_to: u64, ledger: &Ledger, log: &LogStore) -> Result<(
 /// - The Raft log was purged for a snapshot that was never installed, so the leader will send another.
 /// - A later entry has become a checkpoint. The data needed to truncate may then be purged, and a remaining fork will
 ///   be detected again.
-pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result<Option<u64>, Error> {
+pub(crate) async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result<Option<u64>, Error> {
     let Some(truncate_to) = log.planned()? else { return Ok(None) };
     let is_plan_valid = match ledger.position()? {
         Some(position) => checkpoint(ledger, witness) <= truncate_to && !log.is_purged_after(position)?,
@@ -234,7 +232,7 @@ pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result
 /// Truncates to the ledger's entry `truncate_to`, as planned, and returns the number of entries removed from the Raft
 /// log. If the required data has been purged, nothing is changed. After a disk failure, the next start resumes the
 /// work.
-pub async fn truncate_fork(
+pub(crate) async fn truncate_fork(
     truncate_to: u64,
     view: &View,
     ledger: &Ledger,
@@ -281,7 +279,7 @@ pub(crate) async fn truncate_fork_in_steps(
 }
 
 /// Resubmits the commands of a truncated fork to the cluster.
-pub trait CommandResubmitter: Clone + Send + Sync + 'static {
+pub(crate) trait CommandResubmitter: Clone + Send + Sync + 'static {
     /// Retries a command until the leader reports it as committed, with no timeout. The error says why it never will
     /// be.
     fn bring_in(&self, command: ClientCommand) -> BoxFuture<'static, Result<(), String>>;
@@ -313,7 +311,7 @@ pub(crate) async fn submit_direct_revocations(
 /// Resubmits the evidence from truncated forks and from the previous epoch, until each exchange has a verdict. If the
 /// evidence is rejected, it submits the expiry instead. It also resubmits those forks' operator commands, and the
 /// commands that opened later rounds in them until the ledger has these rounds.
-pub async fn resubmit(
+pub(crate) async fn resubmit(
     view: Arc<View>,
     ledger: Ledger,
     witness: Store,
@@ -550,7 +548,7 @@ async fn resubmit_openings(
     Ok(())
 }
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_counter!(
         "fairpost_branches_left_total",
         "Times that this server truncated its evidence log to recover from a fork."

@@ -50,10 +50,10 @@ const STALL_ALARM: &str = "its log makes no progress although a quorum is health
 
 /// Counts the parties' commands that are waiting to be committed. Clones share the count.
 #[derive(Clone, Debug, Default)]
-pub struct UncommittedRequestCounter(Arc<AtomicUsize>);
+pub(crate) struct UncommittedRequestCounter(Arc<AtomicUsize>);
 
 /// Counts one pending command until it is dropped.
-pub struct UncommittedRequestGuard(UncommittedRequestCounter);
+pub(crate) struct UncommittedRequestGuard(UncommittedRequestCounter);
 
 impl Drop for UncommittedRequestGuard {
     fn drop(&mut self) {
@@ -62,7 +62,7 @@ impl Drop for UncommittedRequestGuard {
 }
 
 impl UncommittedRequestCounter {
-    pub fn enter(&self) -> UncommittedRequestGuard {
+    pub(crate) fn enter(&self) -> UncommittedRequestGuard {
         self.0.fetch_add(1, Ordering::Relaxed);
         UncommittedRequestGuard(self.clone())
     }
@@ -72,7 +72,7 @@ impl UncommittedRequestCounter {
     }
 }
 
-pub struct Options {
+pub(crate) struct Options {
     pub view: Arc<View>,
     pub index: u16,
     pub ledger: Ledger,
@@ -95,21 +95,21 @@ struct Inner {
 
 /// Watches the log, and answers the other members' probes. Clones share their state.
 #[derive(Clone)]
-pub struct StallMonitor(Arc<Inner>);
+pub(crate) struct StallMonitor(Arc<Inner>);
 
 impl StallMonitor {
-    pub fn new(options: Options) -> Self {
+    pub(crate) fn new(options: Options) -> Self {
         Self(Arc::new(Inner { options, healthy_at: Mutex::default(), was_probed: AtomicBool::default() }))
     }
 
     /// Whether this member is known to be healthy. The next check finds that out for the next probe.
-    pub fn answer_probe(&self) -> bool {
+    pub(crate) fn answer_probe(&self) -> bool {
         self.0.was_probed.store(true, Ordering::Relaxed);
         self.0.healthy_at.lock().is_some_and(|at| at.elapsed() < HEALTH_CHECK_VALIDITY)
     }
 
     /// Checks periodically whether the log is stalled, until `stop` is signalled.
-    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         let Options { view, conditions, .. } = &self.0.options;
         if view.quorum().f() == 0 {
             // Only a Byzantine leader stalls a healthy quorum, and this cluster tolerates none.
@@ -214,7 +214,7 @@ impl Stall {
     }
 }
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_gauge!("fairpost_era", "Times that earlier releases have reset this epoch's Raft log.");
     gauge!("fairpost_era").set(0.0);
     describe_gauge!(

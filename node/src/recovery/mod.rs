@@ -1,5 +1,5 @@
 //! Recovery from forks and stalls, and enforcement of the retention period.
 
-pub mod evidence_retention;
+pub(crate) mod evidence_retention;
 pub mod log_fork;
-pub mod log_stall;
+pub(crate) mod log_stall;

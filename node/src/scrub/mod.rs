@@ -41,7 +41,7 @@ use crate::host::background_work::BackgroundThrottle;
 use crate::host::conditions::Conditions;
 use crate::host::{clock, ticker};
 use crate::store::{Database, DatabaseScrub, Error, MemoryBudget, damage};
-pub use report::describe;
+pub(crate) use report::describe;
 
 /// Lets a server join its cluster first.
 const SCRUB_START_DELAY: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ const BYTES_PER_SECOND: f64 = 64e6;
 /// How often damage that other readers have found is reported and acted on.
 const DAMAGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub struct Options {
+pub(crate) struct Options {
     pub name: String,
     /// The member's first data directory.
     pub data: PathBuf,
@@ -66,7 +66,7 @@ pub struct Options {
 
 /// Clones share the same state.
 #[derive(Clone)]
-pub struct Scrubber(Arc<Inner>);
+pub(crate) struct Scrubber(Arc<Inner>);
 
 struct Inner {
     options: Options,
@@ -79,7 +79,7 @@ struct Inner {
 }
 
 impl Scrubber {
-    pub fn new(options: Options) -> Self {
+    pub(crate) fn new(options: Options) -> Self {
         Self(Arc::new(Inner {
             status: Mutex::new(report::stored_status(&options.data)),
             options,
@@ -90,18 +90,18 @@ impl Scrubber {
     }
 
     /// Starts a scrub, in place of one that is running. Returns a time before it begins.
-    pub fn start(&self) -> Timestamp {
+    pub(crate) fn start(&self) -> Timestamp {
         let now = clock::now();
         self.0.scrub_requested.notify_one();
         now
     }
 
-    pub fn status(&self) -> StorageStatus {
+    pub(crate) fn status(&self) -> StorageStatus {
         self.0.status.lock().clone()
     }
 
     /// Also runs the history's tasks. Returns only if the process must restart, to replace a database.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         tokio::select! {
             () = Box::pin(self.0.options.history.clone().run()) => {}
             () = Box::pin(self.scrub_regularly()) => {}

@@ -26,7 +26,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Scrubber {
     /// Whether the other members of this view can do without this one's ledger.
-    pub async fn may_rebuild(&self, view: &View) -> bool {
+    pub(crate) async fn may_rebuild(&self, view: &View) -> bool {
         self.0.status.lock().intact_epochs.retain(|epoch| *epoch != view.epoch());
         let others = view.members().iter().filter(|member| member.name != self.0.options.name);
         let requests: Vec<_> = others.map(|member| self.is_intact(member, view.epoch())).collect();
@@ -38,7 +38,7 @@ impl Scrubber {
     }
 
     /// Whether a ledger that does not open may be set aside. A frozen epoch needs no quorum, but an honest copy.
-    pub async fn may_give_up(&self, view: &View, is_running: bool) -> bool {
+    pub(crate) async fn may_give_up(&self, view: &View, is_running: bool) -> bool {
         if is_running {
             return self.may_rebuild(view).await;
         }

@@ -21,7 +21,7 @@ const LAST_DAMAGE: &str = "fairpost_last_damage_timestamp_seconds";
 /// In the first data directory. A repair can be over before anybody looks, but the disk still needs attention.
 const LAST_DAMAGE_FILE: &str = "last-damage.json";
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_counter!(SCRUBS_TOTAL, "Completed scrubs, each of which reads all of the server's databases.");
     describe_counter!(READ_BYTES_TOTAL, "Bytes of keys and values that scrubs have read.");
     describe_gauge!(
@@ -40,7 +40,7 @@ pub(super) fn stored_status(data: &Path) -> StorageStatus {
 
 impl Scrubber {
     /// Brings signing, conditions, status and metrics up to date.
-    pub async fn report(&self) {
+    pub(crate) async fn report(&self) {
         let scrubber = self.clone();
         if let Ok(Err(error)) = spawn_blocking(move || scrubber.report_blocking()).await {
             warn!(%error, "failed to list the damaged databases");

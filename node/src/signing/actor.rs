@@ -61,7 +61,7 @@ const MAX_BUNDLES_PER_SYNC: usize = 64;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
-pub struct Options {
+pub(crate) struct Options {
     pub view: Arc<View>,
     pub index: u16,
     pub identity: Arc<IdentityKey>,
@@ -221,7 +221,7 @@ impl SharedEngine {
     }
 }
 
-pub struct SigningTask {
+pub(crate) struct SigningTask {
     pub(super) shared: Arc<SharedEngine>,
     vote_inbox: VoteInbox<ReceivedVote>,
     ack_inbox: VoteInbox<Signed<QuorumCertificateAck>>,
@@ -232,7 +232,7 @@ pub struct SigningTask {
 
 impl SigningTask {
     /// Creates the task and its handle. Logs an error if `state` shows that this server has forgotten what it signed.
-    pub fn new(options: Options, store: Store, state: SigningState) -> (Self, SigningHandle) {
+    pub(crate) fn new(options: Options, store: Store, state: SigningState) -> (Self, SigningHandle) {
         let Options {
             view,
             index,
@@ -306,7 +306,7 @@ impl SigningTask {
     }
 
     /// Runs until `stop` is signalled or the store fails.
-    pub async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), Error> {
+    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), Error> {
         let mut applied_sequence = self.shared.storage().ledger.watch();
         let mut next_to_vote = self.resume().await?;
         let mut rollback_replies = self.start_rollback_check();
@@ -639,7 +639,7 @@ impl SigningTask {
 }
 
 /// Logs at start-up whether this server can sign.
-pub fn announce(handle: &SigningHandle) {
+pub(crate) fn announce(handle: &SigningHandle) {
     match handle.cannot_sign_reason() {
         None => info!("the key share is unlocked: this server votes and signs"),
         Some(reason) if !handle.is_closed() => {

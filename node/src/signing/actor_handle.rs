@@ -41,7 +41,7 @@ use crate::keys::{self, Passphrase};
 use crate::store::{IdPage, Ledger, VerifiedThresholdSignature, damage};
 
 #[derive(Debug, thiserror::Error)]
-pub enum UnlockError {
+pub(crate) enum UnlockError {
     #[error(transparent)]
     Share(#[from] keys::Error),
     #[error("the key share is unlocked, but this server still cannot sign: {0}")]
@@ -50,7 +50,7 @@ pub enum UnlockError {
 
 /// This server's state for an exchange, outside the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LocalMailState {
+pub(crate) struct LocalMailState {
     /// When it first saw a receipt, if it recorded that.
     pub receipt: Option<Timestamp>,
     /// The highest round for which it has made a statement.
@@ -58,19 +58,19 @@ pub struct LocalMailState {
 }
 
 #[derive(Clone)]
-pub struct SigningHandle(pub(super) Arc<SharedEngine>);
+pub(crate) struct SigningHandle(pub(super) Arc<SharedEngine>);
 
 impl SigningHandle {
     pub(super) const fn new(shared: Arc<SharedEngine>) -> Self {
         Self(shared)
     }
 
-    pub fn may_sign(&self) -> bool {
+    pub(crate) fn may_sign(&self) -> bool {
         self.0.engine(|engine| engine.may_sign())
     }
 
     /// Unlocks the key share, with its passphrase if it is encrypted. Takes about a second.
-    pub fn open_share(&self, passphrase: Option<&Passphrase>) -> Result<(), UnlockError> {
+    pub(crate) fn open_share(&self, passphrase: Option<&Passphrase>) -> Result<(), UnlockError> {
         match self.signing_state() {
             SigningState::Locked => {}
             SigningState::Enabled | SigningState::CheckingRollback { .. } => return Ok(()),
@@ -83,13 +83,13 @@ impl SigningHandle {
     }
 
     /// Locks the key share, removing it from memory until it is unlocked again.
-    pub fn close_share(&self) -> Result<(), UnlockError> {
+    pub(crate) fn close_share(&self) -> Result<(), UnlockError> {
         let result = self.0.engine(|engine| engine.lock().map(|()| self.0.key_share.lock()));
         result.map_err(|error| UnlockError::Closed(error.0))
     }
 
     /// Suspends signing while the witness database is damaged, and otherwise resumes it with the rollback check.
-    pub fn follow_damage(&self) {
+    pub(crate) fn follow_damage(&self) {
         self.0.engine(|engine| match (*engine.state() == SigningState::Locked, self.damage_explanation()) {
             (false, Some(_)) => drop(engine.lock()),
             (true, None) if !self.is_share_locked() => {
@@ -114,7 +114,7 @@ impl SigningHandle {
 
     /// Destroys the key share permanently. The server still votes on the exchanges that it has claimed, and serves the
     /// tokens that it has.
-    pub fn erase_share(&self) -> Result<(), keys::Error> {
+    pub(crate) fn erase_share(&self) -> Result<(), keys::Error> {
         let result = self.0.key_share.erase();
         // Leave the locked state, since an erased share needs no passphrase. Other reasons for not signing remain.
         let _ = self.open_share(None);
@@ -122,7 +122,7 @@ impl SigningHandle {
     }
 
     /// Encrypts the key share to this epoch's operators. `None` if it is locked or missing.
-    pub fn escrow_share(
+    pub(crate) fn escrow_share(
         &self,
         identity: &IdentityKey,
     ) -> Option<Result<keys::EncryptedKeyShareBackup, keys::key_share_backup::Error>> {
@@ -130,36 +130,36 @@ impl SigningHandle {
         Some(keys::EncryptedKeyShareBackup::for_operators(&self.0.stored_state.member.view, identity, &share))
     }
 
-    pub fn is_share_erased(&self) -> bool {
+    pub(crate) fn is_share_erased(&self) -> bool {
         self.0.key_share.is_erased()
     }
 
     /// Whether signing is known to be disabled until a restart or until the key share is unlocked.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         !matches!(self.signing_state(), SigningState::Enabled | SigningState::CheckingRollback { .. })
     }
 
     /// Whether this server is known to have forgotten what it signed.
-    pub fn is_rolled_back(&self) -> bool {
+    pub(crate) fn is_rolled_back(&self) -> bool {
         matches!(self.signing_state(), SigningState::RolledBack { .. })
     }
 
     /// Whether the witness database to which the key share is bound is missing.
-    pub fn has_lost_store(&self) -> bool {
+    pub(crate) fn has_lost_store(&self) -> bool {
         matches!(self.signing_state(), SigningState::StoreLost { .. })
     }
 
     /// Whether this server may have signed more in this epoch than it remembers.
-    pub fn may_have_lost_state(&self) -> bool {
+    pub(crate) fn may_have_lost_state(&self) -> bool {
         self.engine(SigningEngine::may_have_lost_state)
     }
 
-    pub fn is_share_locked(&self) -> bool {
+    pub(crate) fn is_share_locked(&self) -> bool {
         self.0.key_share.held() == keys::KeyShareAvailability::Locked
     }
 
     /// Why this server cannot sign; `None` if it can.
-    pub fn cannot_sign_reason(&self) -> Option<String> {
+    pub(crate) fn cannot_sign_reason(&self) -> Option<String> {
         self.signing_state().problem().map(|problem| self.damage_explanation().unwrap_or(problem))
     }
 
@@ -187,13 +187,13 @@ impl SigningHandle {
 /// Shares and statements.
 impl SigningHandle {
     /// This server's signature share for a decided exchange, subject to the safety rules.
-    pub fn share(&self, outcome: &RecordedMailOutcome) -> Result<(Verdict, SignatureShare), Error> {
+    pub(crate) fn share(&self, outcome: &RecordedMailOutcome) -> Result<(Verdict, SignatureShare), Error> {
         self.sign(self.0.engine(|engine| engine.permit_share_for_log_round(outcome))?)
     }
 
     /// This server's signature share for an exchange, subject to the safety rules. Uses the local log's certificate, or
     /// a bundle's if that is for a later round or the local log has none.
-    pub fn share_for(&self, exchange: &ExchangeId) -> Result<(Verdict, SignatureShare), Error> {
+    pub(crate) fn share_for(&self, exchange: &ExchangeId) -> Result<(Verdict, SignatureShare), Error> {
         self.sign(self.0.engine(|engine| engine.release_share(exchange))?)
     }
 
@@ -205,7 +205,7 @@ impl SigningHandle {
         Ok((verdict, self.0.own_shares.sign(&*self.key_share()?, permit)))
     }
 
-    pub fn own_shares(&self) -> Arc<OwnShares> {
+    pub(crate) fn own_shares(&self) -> Arc<OwnShares> {
         Arc::clone(&self.0.own_shares)
     }
 
@@ -214,7 +214,7 @@ impl SigningHandle {
     }
 
     /// This server's signature share for the next view.
-    pub fn sign_view(&self, next_view: &Permit<SignedNextConfig>) -> Result<SignatureShare, Error> {
+    pub(crate) fn sign_view(&self, next_view: &Permit<SignedNextConfig>) -> Result<SignatureShare, Error> {
         let permit = self.0.engine(|engine| engine.release_view_share(next_view))?;
         Ok(self.key_share()?.sign(permit))
     }
@@ -230,43 +230,45 @@ impl SigningHandle {
     }
 
     /// Makes these revocations of the ledger durable, which must precede their confirmation.
-    pub async fn keep_revocations(&self, revocations: Vec<(Digest, Vec<u8>)>) -> Result<(), Error> {
+    pub(crate) async fn keep_revocations(&self, revocations: Vec<(Digest, Vec<u8>)>) -> Result<(), Error> {
         Ok(self.0.storage().store.keep_revocations(self.ledger(), revocations).await?)
     }
 
     /// While the returned guard is held, all of this server's votes are on disk, and it casts no new ones.
-    pub async fn pause_voting(&self) -> MutexGuard<'_, ()> {
+    pub(crate) async fn pause_voting(&self) -> MutexGuard<'_, ()> {
         self.0.voting_lock.lock().await
     }
 
     /// One page of the exchange IDs in a set of the witness database's records, starting at `from`.
-    pub fn exchange_ids(&self, index: MailIndex, from: &ExchangeId) -> Result<IdPage, Error> {
+    pub(crate) fn exchange_ids(&self, index: MailIndex, from: &ExchangeId) -> Result<IdPage, Error> {
         Ok(self.0.store().exchange_ids(index, from)?)
     }
 
     /// The mails that this server has signed or seen something about, and that its ledger lacks.
-    pub async fn unlogged_mails(&self, ledger: &Ledger) -> Result<Vec<ExchangeId>, Error> {
+    pub(crate) async fn unlogged_mails(&self, ledger: &Ledger) -> Result<Vec<ExchangeId>, Error> {
         Ok(self.0.store().unlogged_mails(ledger).await?)
     }
 
     /// Keeps [`Self::unlogged_mails`] fast. It never returns.
-    pub async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger) {
+    pub(crate) async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger) {
         self.0.store().keep_unlogged_mails_pruned(ledger).await;
     }
 
     /// The highest round in which this server has voted on an exchange, in this epoch.
-    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
+    #[cfg(test)]
+    pub(crate) fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
         Ok(self.0.store().voted_round(exchange)?)
     }
 
     /// This server's highest quorum certificate, first receipt time and evidence for an exchange.
-    pub fn undecided_state(&self, exchange: &ExchangeId) -> Result<UndecidedMailState, Error> {
+    #[cfg(test)]
+    pub(crate) fn undecided_state(&self, exchange: &ExchangeId) -> Result<UndecidedMailState, Error> {
         let rounds = self.0.storage().rounds(exchange)?;
         self.0.engine(|engine| engine.undecided_state(exchange, &rounds))
     }
 
     /// Whether an earlier epoch has certified a verdict for this exchange, and passed it on without a token.
-    pub fn has_inherited_certificate(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+    pub(crate) fn has_inherited_certificate(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         self.0.stored_state.has_inherited_certificate(exchange)
     }
 
@@ -276,7 +278,7 @@ impl SigningHandle {
     }
 
     /// This server's statement for a round of an exchange, subject to the safety rules.
-    pub async fn statement(
+    pub(crate) async fn statement(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -296,7 +298,7 @@ impl SigningHandle {
     }
 
     /// This server's recent refusals to sign, newest first.
-    pub fn refusals(&self) -> Vec<RefusalRecord> {
+    pub(crate) fn refusals(&self) -> Vec<RefusalRecord> {
         self.0.refusals.newest()
     }
 }
@@ -304,7 +306,7 @@ impl SigningHandle {
 /// Messages from other members.
 impl SigningHandle {
     /// Queues the votes and acknowledgements that a member pushes, waiting while its queue is full.
-    pub async fn ingest(
+    pub(crate) async fn ingest(
         &self,
         from: u16,
         votes: Vec<ReceivedVote>,
@@ -319,7 +321,7 @@ impl SigningHandle {
     }
 
     /// Queues votes from member `from`. They are verified before they count, and dropped if the queue is full.
-    pub fn receive(&self, from: u16, votes: Vec<ReceivedVote>) {
+    pub(crate) fn receive(&self, from: u16, votes: Vec<ReceivedVote>) {
         for vote in votes {
             if !self.0.vote_inbox.try_send(from, vote) {
                 debug!(from, "too many votes from this member are queued: dropping one, to be fetched later");
@@ -329,7 +331,11 @@ impl SigningHandle {
 
     /// Queues acknowledgements from member `from`. They are verified before they count, and dropped if the queue is
     /// full.
-    pub fn receive_acknowledgements(&self, from: u16, acknowledgements: Vec<Signed<QuorumCertificateAck>>) {
+    pub(crate) fn receive_acknowledgements(
+        &self,
+        from: u16,
+        acknowledgements: Vec<Signed<QuorumCertificateAck>>,
+    ) {
         for acknowledgement in acknowledgements {
             if !self.0.ack_inbox.try_send(from, acknowledgement) {
                 debug!(
@@ -342,7 +348,7 @@ impl SigningHandle {
 
     /// Durably stores a certificate bundle, unless the certificate is already here or the local log produces it in
     /// time.
-    pub async fn store_bundle(&self, bundle: QuorumCertificateBundle) -> Result<(), Error> {
+    pub(crate) async fn store_bundle(&self, bundle: QuorumCertificateBundle) -> Result<(), Error> {
         let (exchange, round) = (bundle.leaf().exchange, bundle.leaf().round);
         let stored_round = self.0.store().received_bundle(&exchange)?.map(|stored| stored.leaf().round);
         // A direct round stores a certificate before its acknowledgements.
@@ -367,7 +373,7 @@ impl SigningHandle {
 
     /// Durably stores a receipt, the NRO that it answers, and when it was seen. An earlier receipt stays, unless it
     /// relies on a revoked certificate.
-    pub async fn saw_receipt(
+    pub(crate) async fn saw_receipt(
         &self,
         exchange: &ExchangeId,
         seen_at: Timestamp,
@@ -388,12 +394,12 @@ impl SigningHandle {
     }
 
     /// Records a statement for rollback detection, if it is its author's latest signed message.
-    pub fn note(&self, statement: &Signed<RoundChangeStatement>) -> Result<(), Error> {
+    pub(crate) fn note(&self, statement: &Signed<RoundChangeStatement>) -> Result<(), Error> {
         self.0.engine(|engine| engine.record_statement(statement))
     }
 
     /// Checks whether a voter in this certificate also voted here for a different leaf of the same round.
-    pub fn compare(&self, certificate: &QuorumCertificate) -> Result<(), Error> {
+    pub(crate) fn compare(&self, certificate: &QuorumCertificate) -> Result<(), Error> {
         let certified_leaf = certificate.leaf();
         let rounds = self.0.storage().rounds(&certified_leaf.exchange)?;
         let Some(local_record) =
@@ -417,7 +423,7 @@ impl SigningHandle {
         Ok(())
     }
 
-    pub fn blame(&self) -> &misbehavior::MisbehaviorReporter {
+    pub(crate) fn blame(&self) -> &misbehavior::MisbehaviorReporter {
         &self.0.blame
     }
 }
@@ -426,7 +432,7 @@ impl SigningHandle {
 impl SigningHandle {
     /// Waits until an exchange's certificate is stored here, and in a later round a quorum's acknowledgements. Returns
     /// the recorded outcome. Has no timeout: the caller sets the deadline.
-    pub async fn certified(&self, id: &ExchangeId) -> Result<RecordedMailOutcome, Error> {
+    pub(crate) async fn certified(&self, id: &ExchangeId) -> Result<RecordedMailOutcome, Error> {
         let waiter = self.0.storage().certificate_waiters.register(*id);
         loop {
             let mut notified = std::pin::pin!(waiter.notified());
@@ -440,34 +446,34 @@ impl SigningHandle {
         }
     }
 
-    pub fn is_certified(&self, id: &ExchangeId) -> Result<bool, Error> {
+    pub(crate) fn is_certified(&self, id: &ExchangeId) -> Result<bool, Error> {
         let Some(outcome) = self.0.storage().standing(id)? else { return Ok(false) };
         self.0.engine(|engine| engine.is_releasable(&outcome))
     }
 
     /// Watches the last entry whose leaves are all certified here.
-    pub fn watch_certified(&self) -> watch::Receiver<u64> {
+    pub(crate) fn watch_certified(&self) -> watch::Receiver<u64> {
         self.0.certified_sequence.subscribe()
     }
 
     /// How many leaves in memory lack the quorum certificate or acknowledgements that a signature share requires.
-    pub fn uncertified_leaf_count(&self) -> usize {
+    pub(crate) fn uncertified_leaf_count(&self) -> usize {
         self.0.engine(|engine| engine.uncertified_leaf_count())
     }
 
     /// The age of the oldest leaf that [`Self::uncertified_leaf_count`] counts.
-    pub fn oldest_uncertified_age(&self) -> Option<Duration> {
+    pub(crate) fn oldest_uncertified_age(&self) -> Option<Duration> {
         self.0.engine(|engine| engine.oldest_uncertified_age())
     }
 
     /// Whether any exchange lacks votes or acknowledgements, or may be awaiting a promised round.
-    pub fn is_any_contested(&self) -> bool {
+    pub(crate) fn is_any_contested(&self) -> bool {
         self.0.engine(|engine| engine.is_any_contested())
     }
 
     /// The newest exchanges that may need another round: they have lacked a quorum, or awaited a promised round, for
     /// `min_age`, and their last round has timed out. Includes only those that sort before `cursor`, and pass `filter`.
-    pub fn contested(
+    pub(crate) fn contested(
         &self,
         min_age: Duration,
         round_timeout: impl Fn(VotingRound) -> Duration,
@@ -478,7 +484,7 @@ impl SigningHandle {
         self.0.engine(|engine| engine.contested(min_age, round_timeout, cursor, max_count, filter))
     }
 
-    pub fn round_timed_out(
+    pub(crate) fn round_timed_out(
         &self,
         exchange: &ExchangeId,
         round_timeout: impl Fn(VotingRound) -> Duration,
@@ -495,12 +501,12 @@ impl SigningHandle {
 
 /// Reads of stored state.
 impl SigningHandle {
-    pub fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         (self.0.clock)()
     }
 
     /// A member's highest-numbered signed message that this server has seen.
-    pub fn newest(&self, member: u16) -> Option<Vec<u8>> {
+    pub(crate) fn newest(&self, member: u16) -> Option<Vec<u8>> {
         let member = self.0.stored_state.member.view.members().get(usize::from(member))?;
         self.0.store().newest(&member.key_id())
     }
@@ -525,13 +531,13 @@ impl SigningHandle {
 
     /// The last entry that this server no longer needs in the Raft log: it has voted on it, if it signs at all, and
     /// will not truncate past it.
-    pub fn done_with(&self) -> Result<u64, Error> {
+    pub(crate) fn done_with(&self) -> Result<u64, Error> {
         let checkpoint = self.checkpoint();
         Ok(if self.is_closed() { checkpoint } else { self.voted()?.min(checkpoint) })
     }
 
     /// The sequence of the last entry for which this server has stored a ballot; 0 before the first.
-    pub fn voted(&self) -> Result<u64, Error> {
+    pub(crate) fn voted(&self) -> Result<u64, Error> {
         self.0.storage().last_voted_sequence()
     }
 
@@ -547,7 +553,7 @@ impl SigningHandle {
 
     /// The verdict of an exchange's last round in the log, and its token, if that is here. A token for a different
     /// verdict, from a truncated fork, is ignored because it decides nothing that others could see here.
-    pub fn token(
+    pub(crate) fn token(
         &self,
         exchange: &ExchangeId,
     ) -> Result<Option<(Verdict, VerifiedThresholdSignature)>, Error> {
@@ -556,18 +562,18 @@ impl SigningHandle {
         Ok(ledger.token(exchange, outcome.verdict)?.map(|token| (outcome.verdict, token)))
     }
 
-    pub fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
+    pub(crate) fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         self.0.stored_state.evidence(exchange)
     }
 
     /// Whether an entry's votes and acknowledgements are in memory. Otherwise they must be read from disk, and this
     /// server's vote signed again.
-    pub fn is_tally_loaded(&self, sequence: u64) -> bool {
+    pub(crate) fn is_tally_loaded(&self, sequence: u64) -> bool {
         self.0.engine(|engine| engine.is_tally_loaded(sequence))
     }
 
     /// The acknowledgements of an entry's leaves, from memory or else from disk.
-    pub fn acknowledgements(&self, sequence: u64) -> Result<Vec<Signed<QuorumCertificateAck>>, Error> {
+    pub(crate) fn acknowledgements(&self, sequence: u64) -> Result<Vec<Signed<QuorumCertificateAck>>, Error> {
         if let Some(cached_acknowledgements) =
             self.0.engine(|engine| engine.loaded_acknowledgements(sequence))
         {
@@ -579,7 +585,7 @@ impl SigningHandle {
     }
 
     /// The votes on an entry, from memory or else from disk. This server's own is signed again if necessary.
-    pub fn votes(&self, sequence: u64) -> Result<Vec<ReceivedVote>, Error> {
+    pub(crate) fn votes(&self, sequence: u64) -> Result<Vec<ReceivedVote>, Error> {
         if let Some(cached_votes) = self.0.engine(|engine| engine.loaded_votes(sequence)) {
             return Ok(cached_votes);
         }
@@ -597,7 +603,7 @@ impl SigningHandle {
     }
 
     /// The tally of the votes on an entry, from memory or else from disk.
-    pub fn tally(&self, block: &AppliedEntryRecord) -> Result<Tally, Error> {
+    pub(crate) fn tally(&self, block: &AppliedEntryRecord) -> Result<Tally, Error> {
         match self.0.engine(|engine| engine.loaded_tally(block)) {
             Some(tally) => Ok(tally),
             None => self.0.stored_state.tally(block.clone(), self.may_sign()),
@@ -606,7 +612,10 @@ impl SigningHandle {
 
     /// The stored quorum certificate of a decided exchange, if any: that of its last round, or of an earlier round with
     /// the same verdict and evidence.
-    pub fn certificate(&self, exchange: &DecidedMailRecord) -> Result<Option<QuorumCertificate>, Error> {
+    pub(crate) fn certificate(
+        &self,
+        exchange: &DecidedMailRecord,
+    ) -> Result<Option<QuorumCertificate>, Error> {
         let cached_certificate = self.engine(|engine| engine.loaded_certificate(&exchange.into())).flatten();
         cached_certificate.map_or_else(
             || self.0.stored_state.proving_certificate(exchange),
@@ -616,7 +625,7 @@ impl SigningHandle {
 
     /// Builds the bundle for a member that lacks the certificate of this locally certified outcome. Returns `None` if
     /// the evidence has been deleted.
-    pub fn certificate_bundle(
+    pub(crate) fn certificate_bundle(
         &self,
         outcome: &RecordedMailOutcome,
     ) -> Result<Option<QuorumCertificateBundle>, Error> {
@@ -633,29 +642,21 @@ impl SigningHandle {
         Ok(bundle.inspect_err(|error| debug!(%id, %error, "cannot pass on a quorum certificate")).ok())
     }
 
-    /// The exchange's record and certificate from the latest bundle received, if its evidence is still stored.
-    pub fn bundle_record(
-        &self,
-        exchange: &ExchangeId,
-    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, Error> {
-        self.0.stored_state.bundle_record(exchange)
-    }
-
     /// The verdict on an exchange whose token is here, with its certificate if that is here too.
-    pub fn verdict_record(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+    pub(crate) fn verdict_record(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         self.0.stored_state.verdict_record(id)
     }
 
-    pub fn stored_votes(&self) -> crate::store::StoredVotes {
+    pub(crate) fn stored_votes(&self) -> crate::store::StoredVotes {
         self.0.store().stored_votes()
     }
 
     /// All exchanges for which a quorum certificate bundle is stored.
-    pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
+    pub(crate) fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         Ok(self.0.store().bundled_exchanges()?)
     }
 
-    pub fn has_bundle(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+    pub(crate) fn has_bundle(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         Ok(self.0.store().received_bundle(exchange)?.is_some())
     }
 
@@ -667,21 +668,21 @@ impl SigningHandle {
     }
 
     /// This server's state for an exchange, outside the ledger.
-    pub fn inspect(&self, exchange: &ExchangeId) -> Result<LocalMailState, Error> {
+    pub(crate) fn inspect(&self, exchange: &ExchangeId) -> Result<LocalMailState, Error> {
         let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen_at);
         let promised = self.0.store().prior_signatures(exchange, VotingRound::FIRST)?.promised;
         Ok(LocalMailState { receipt, promised })
     }
 
     /// The indexes of the leaves in `block` that have no stored certificate.
-    pub fn uncertified_in(&self, block: &AppliedEntryRecord) -> Result<Vec<usize>, Error> {
+    pub(crate) fn uncertified_in(&self, block: &AppliedEntryRecord) -> Result<Vec<usize>, Error> {
         let tally = self.tally(block)?;
         Ok((0..block.leaves.len()).filter(|leaf_index| tally.certified_leaf(*leaf_index).is_none()).collect())
     }
 
     /// Whether this server can justify an exchange's verdict: it has a certificate, or needs none because the evidence
     /// has been deleted.
-    pub fn can_show(&self, outcome: &RecordedMailOutcome) -> Result<bool, Error> {
+    pub(crate) fn can_show(&self, outcome: &RecordedMailOutcome) -> Result<bool, Error> {
         let record = self.0.storage().ledger.with_evidence(outcome)?;
         Ok(record.dropped.is_some() || self.certificate(&record)?.is_some())
     }

@@ -81,7 +81,7 @@ const TIMEOUTS_BEFORE_BUNDLE: usize = 5;
 const TOKEN_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("collected only {found} valid signature shares, but {needed} are required")]
     TooFew { needed: usize, found: usize },
     #[error(transparent)]
@@ -146,7 +146,7 @@ fn require_verdict(
 }
 
 #[derive(Clone)]
-pub struct SignatureShareCollector {
+pub(crate) struct SignatureShareCollector {
     view: Arc<View>,
     index: u16,
     ledger: Ledger,
@@ -165,7 +165,7 @@ pub struct SignatureShareCollector {
 }
 
 impl SignatureShareCollector {
-    pub fn new(
+    pub(crate) fn new(
         witness: Witness,
         combiner: combine_signature_shares::CombinerHandle,
         replication: signature_replication::ReplicationHandle,
@@ -193,13 +193,13 @@ impl SignatureShareCollector {
     }
 
     /// Whether the exchange's token is here, though perhaps not verified yet.
-    pub fn has_token(&self, id: &ExchangeId) -> Result<bool, store::Error> {
+    pub(crate) fn has_token(&self, id: &ExchangeId) -> Result<bool, store::Error> {
         self.ledger.standing(id)?.map_or(Ok(false), |outcome| self.replication.has(id, outcome.verdict))
     }
 
     /// Waits until the exchange is certified here, and returns it with its token. Has no timeout: the caller sets the
     /// deadline.
-    pub async fn token(
+    pub(crate) async fn token(
         &self,
         id: &ExchangeId,
     ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Error> {
@@ -207,7 +207,7 @@ impl SignatureShareCollector {
     }
 
     /// Like `token`, for a request whose processing began at `started_at`.
-    pub async fn token_since(
+    pub(crate) async fn token_since(
         &self,
         id: &ExchangeId,
         started_at: Instant,
@@ -233,7 +233,7 @@ impl SignatureShareCollector {
 
     /// Returns the evidence and certificate of a bundle or of a truncated entry, and the token. They prove the verdict
     /// when the local log has none, or has a different one without a token.
-    pub async fn received_bundle(
+    pub(crate) async fn received_bundle(
         &self,
         id: &ExchangeId,
     ) -> Result<Option<(DecidedMailRecord, QuorumCertificate, VerifiedThresholdSignature)>, Error> {
@@ -271,7 +271,7 @@ impl SignatureShareCollector {
     /// This server's statement for a round of an exchange, subject to the safety rules. If the exchange is certified
     /// here, it first tries to assemble the token: the requester may not know that the round has succeeded, and the
     /// statement's promise would obstruct it.
-    pub async fn statement(
+    pub(crate) async fn statement(
         &self,
         id: &ExchangeId,
         round: VotingRound,

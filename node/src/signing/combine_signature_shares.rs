@@ -37,9 +37,9 @@ const TOKENS_PER_THREAD: usize = 24;
 const BATCH_TIMEOUT: Duration = Duration::from_millis(15);
 
 /// Shares by their members' indices.
-pub type SignatureSharesByMember = BTreeMap<u16, SignatureShare>;
+pub(crate) type SignatureSharesByMember = BTreeMap<u16, SignatureShare>;
 /// The token, or the members whose shares are wrong.
-pub type CombineResult = Result<Token, Vec<u16>>;
+pub(crate) type CombineResult = Result<Token, Vec<u16>>;
 
 struct CombineRequest {
     message: Message,
@@ -48,14 +48,14 @@ struct CombineRequest {
 }
 
 #[derive(Clone)]
-pub struct CombinerHandle {
+pub(crate) struct CombinerHandle {
     view: Arc<View>,
     queue: mpsc::Sender<CombineRequest>,
     active_collections: Arc<AtomicUsize>,
 }
 
 /// Marks a collection of shares as in progress until it is dropped.
-pub struct ShareCollectionGuard(Arc<AtomicUsize>);
+pub(crate) struct ShareCollectionGuard(Arc<AtomicUsize>);
 
 impl Drop for ShareCollectionGuard {
     fn drop(&mut self) {
@@ -65,13 +65,13 @@ impl Drop for ShareCollectionGuard {
 
 impl CombinerHandle {
     /// Announces that shares will be submitted soon, so that the current batch waits for them.
-    pub fn expect(&self) -> ShareCollectionGuard {
+    pub(crate) fn expect(&self) -> ShareCollectionGuard {
         self.active_collections.fetch_add(1, Ordering::Relaxed);
         ShareCollectionGuard(Arc::clone(&self.active_collections))
     }
 
     /// Combines `q` or more shares into the token for this verdict. Returns `None` if the node is shutting down.
-    pub async fn combine(
+    pub(crate) async fn combine(
         &self,
         exchange: ExchangeId,
         verdict: Verdict,
@@ -84,14 +84,14 @@ impl CombinerHandle {
     }
 }
 
-pub struct CombinerTask {
+pub(crate) struct CombinerTask {
     own_shares: Arc<OwnShares>,
     queue: mpsc::Receiver<CombineRequest>,
     active_collections: Arc<AtomicUsize>,
 }
 
 impl CombinerTask {
-    pub fn new(own_shares: Arc<OwnShares>) -> (Self, CombinerHandle) {
+    pub(crate) fn new(own_shares: Arc<OwnShares>) -> (Self, CombinerHandle) {
         let (sender, queue) = mpsc::channel(QUEUE_CAPACITY);
         let active_collections = Arc::<AtomicUsize>::default();
         let handle = CombinerHandle {
@@ -102,7 +102,7 @@ impl CombinerTask {
         (Self { own_shares, queue, active_collections }, handle)
     }
 
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         loop {
             let batch = self.next_batch().await;
             if batch.is_empty() {

@@ -33,7 +33,7 @@ use crate::store::Ledger;
 
 /// Why there is no share or certificate.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Refused(#[from] RefusalToSign),
     /// Signing is disabled on this server.
@@ -52,7 +52,7 @@ impl From<SigningDisabledError> for Error {
 }
 
 /// The witness's interface to the local Raft log: entries, and when they arrived.
-pub trait LocalRaftLog: Send + Sync + 'static {
+pub(crate) trait LocalRaftLog: Send + Sync + 'static {
     /// When the entry at this index first arrived in this node's log, if known.
     fn first_seen(&self, index: u64) -> Option<Timestamp>;
 

@@ -7,6 +7,6 @@ use fairpost_witness::signing::log_checkpoint::tally;
 
 /// Encodes the valid votes on the log's last block, to be stored with the log. A server that installed the snapshot can
 /// then present them to others, even if their authors are gone.
-pub fn keep(view: &View, last_block: AppliedEntryRecord, votes: &[ReceivedVote]) -> Vec<u8> {
+pub(crate) fn keep(view: &View, last_block: AppliedEntryRecord, votes: &[ReceivedVote]) -> Vec<u8> {
     super::store::write_votes(&tally(view, last_block, votes))
 }

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 /// Signals entries that do not follow the local log. A Byzantine leader can trigger this too, so it is only a reason to
 /// query the other members.
 #[derive(Clone, Debug)]
-pub struct LogDivergenceNotifier {
+pub(crate) struct LogDivergenceNotifier {
     /// The highest sequence at which an applied entry or a snapshot named a different history; 0 if none has.
     highest_conflict: Arc<AtomicU64>,
     /// Whether the leader's log contradicts what is committed here.
@@ -18,7 +18,7 @@ pub struct LogDivergenceNotifier {
 impl LogDivergenceNotifier {
     /// Raft sets `has_log_conflict` if the leader contradicts committed entries. The state machine sets
     /// `highest_conflict` to the highest sequence at which an entry or a snapshot contradicted the ledger.
-    pub fn new(has_log_conflict: watch::Receiver<bool>, highest_conflict: Arc<AtomicU64>) -> Self {
+    pub(crate) fn new(has_log_conflict: watch::Receiver<bool>, highest_conflict: Arc<AtomicU64>) -> Self {
         Self { highest_conflict, has_log_conflict }
     }
 
@@ -29,7 +29,7 @@ impl LogDivergenceNotifier {
     }
 
     /// The sequence up to which others may have entries that this node cannot get.
-    pub fn last_conflicting_sequence(&self) -> u64 {
+    pub(crate) fn last_conflicting_sequence(&self) -> u64 {
         if *self.has_log_conflict.borrow() { u64::MAX } else { self.highest_conflict.load(Ordering::SeqCst) }
     }
 }

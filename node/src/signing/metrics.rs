@@ -22,7 +22,7 @@ const fn state_label(state: &SigningState) -> &'static str {
 
 impl SigningHandle {
     /// Registers the per-member counters, so that they are exported from the start.
-    pub fn expect<'a>(&self, members: impl Iterator<Item = &'a str>) {
+    pub(crate) fn expect<'a>(&self, members: impl Iterator<Item = &'a str>) {
         for member in members {
             for name in [
                 "fairpost_equivocations_total",
@@ -35,7 +35,7 @@ impl SigningHandle {
     }
 
     /// Updates the gauges. `members` lists all members, in the view's order.
-    pub fn sample<'a>(&self, members: impl Iterator<Item = (u16, &'a str)>) {
+    pub(crate) fn sample<'a>(&self, members: impl Iterator<Item = (u16, &'a str)>) {
         let state = state_label(&self.signing_state());
         for label in STATES {
             gauge!("fairpost_share_state", "state" => label).set(if label == state { 1.0 } else { 0.0 });
@@ -54,7 +54,7 @@ impl SigningHandle {
 }
 
 /// Describes the metrics to the exporter, and initializes the counters.
-pub fn describe() {
+pub(crate) fn describe() {
     for name in [
         "fairpost_certificates_total",
         "fairpost_statements_total",

@@ -46,7 +46,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-pub use record::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
+pub(crate) use record::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
 
 use super::metrics;
 use super::store::misbehavior::MisbehaviorRecordUpdate;
@@ -56,7 +56,7 @@ use crate::host::shutdown::wait_for_shutdown;
 use crate::host::ticker;
 
 /// How many contradictions are remembered, so that none counts twice.
-pub const PLACES: usize = 1024;
+pub(crate) const PLACES: usize = 1024;
 /// Interval at which changed counts are written.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_SUBJECT_BYTES: usize = 200;
@@ -66,10 +66,10 @@ const MAX_MALFORMED_BYTES: usize = 1024;
 /// The node is shutting down, so the latest changes may not be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server is shutting down")]
-pub struct ShuttingDownError;
+pub(crate) struct ShuttingDownError;
 
 #[derive(Clone)]
-pub struct Options {
+pub(crate) struct Options {
     pub trust: Arc<Trust>,
     pub clock: fn() -> Timestamp,
 }
@@ -119,13 +119,13 @@ struct Inner {
 }
 
 #[derive(Clone)]
-pub struct MisbehaviorReporter(Arc<Inner>);
+pub(crate) struct MisbehaviorReporter(Arc<Inner>);
 
-pub struct MisbehaviorRecorder(Arc<Inner>);
+pub(crate) struct MisbehaviorRecorder(Arc<Inner>);
 
 impl MisbehaviorRecorder {
     /// Loads the stored records on the members of the newest view.
-    pub fn open(options: Options, store: Store) -> Result<(Self, MisbehaviorReporter), store::Error> {
+    pub(crate) fn open(options: Options, store: Store) -> Result<(Self, MisbehaviorReporter), store::Error> {
         let (records, cleared) = store.blame_records()?;
         let records = records.into_iter().map(|record| ((record.member, record.kind), record));
         let state =
@@ -150,7 +150,7 @@ impl MisbehaviorRecorder {
     }
 
     /// Runs until `stop` is signalled or the store fails.
-    pub async fn run(self, mut stop: watch::Receiver<bool>) -> Result<(), store::Error> {
+    pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) -> Result<(), store::Error> {
         let result = loop {
             let is_stopping = tokio::select! {
                 () = wait_for_shutdown(&mut stop) => true,
@@ -207,32 +207,32 @@ impl MisbehaviorRecorder {
 }
 
 impl MisbehaviorReporter {
-    pub fn is_blamed(&self, member: u16) -> bool {
+    pub(crate) fn is_blamed(&self, member: u16) -> bool {
         self.0.is_blamed(member)
     }
 
     /// Watches the indexes of the members that are convicted by their own signatures, and not cleared.
-    pub fn watch_convicted(&self) -> watch::Receiver<BTreeSet<u16>> {
+    pub(crate) fn watch_convicted(&self) -> watch::Receiver<BTreeSet<u16>> {
         self.0.convicted.subscribe()
     }
 
-    pub fn records(&self) -> Vec<MisbehaviorRecord> {
+    pub(crate) fn records(&self) -> Vec<MisbehaviorRecord> {
         self.0.state.lock().records.values().cloned().collect()
     }
 
     /// The most recent clearing of each member that has been cleared.
-    pub fn cleared(&self) -> Vec<(KeyId, AccusationClearedRecord)> {
+    pub(crate) fn cleared(&self) -> Vec<(KeyId, AccusationClearedRecord)> {
         self.0.state.lock().cleared.iter().map(|(member, cleared)| (*member, *cleared)).collect()
     }
 
     /// The names of the blamed members.
-    pub fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         let members = self.0.view.members().iter().zip(0_u16..);
         members.filter(|(_, index)| self.is_blamed(*index)).map(|(member, _)| member.name.clone()).collect()
     }
 
     /// Waits until everything reported so far is on disk.
-    pub async fn flush(&self) -> Result<(), ShuttingDownError> {
+    pub(crate) async fn flush(&self) -> Result<(), ShuttingDownError> {
         let written = {
             let mut state = self.0.state.lock();
             if state.stopped {
@@ -248,7 +248,7 @@ impl MisbehaviorReporter {
 
     /// Clears all blame against `member` on behalf of operator `by`. Returns the number of records removed, once the
     /// change is on disk.
-    pub async fn clear(&self, member: KeyId, by: KeyId) -> Result<u64, ShuttingDownError> {
+    pub(crate) async fn clear(&self, member: KeyId, by: KeyId) -> Result<u64, ShuttingDownError> {
         let records = {
             let mut state = self.0.state.lock();
             let kinds =
@@ -277,24 +277,24 @@ impl MisbehaviorReporter {
     }
 
     /// Blames `member` for a signature share or token that does not verify.
-    pub fn share(&self, member: u16, exchange: &ExchangeId, verdict: Verdict, share: &[u8]) {
+    pub(crate) fn share(&self, member: u16, exchange: &ExchangeId, verdict: Verdict, share: &[u8]) {
         self.blame_sender(member, MisbehaviorKind::Share, format!("exchange {exchange}, {verdict}"), share);
     }
 
     /// Blames `member` for a signature share that does not parse.
-    pub fn malformed_share(&self, member: u16, exchange: &ExchangeId, problem: &str, bytes: &[u8]) {
+    pub(crate) fn malformed_share(&self, member: u16, exchange: &ExchangeId, problem: &str, bytes: &[u8]) {
         let bytes = bytes.get(..MAX_MALFORMED_BYTES).unwrap_or(bytes);
         self.blame_sender(member, MisbehaviorKind::Share, format!("exchange {exchange}: {problem}"), bytes);
     }
 
     /// Blames `sender` for a message with an invalid signature. The message may name another signer: the sender either
     /// forged it or forwarded it unverified.
-    pub fn signature(&self, sender: u16, description: String, bytes: &[u8]) {
+    pub(crate) fn signature(&self, sender: u16, description: String, bytes: &[u8]) {
         self.blame_sender(sender, MisbehaviorKind::Vote, description, bytes);
     }
 
     /// Blames `sender` for answering a statement request with an invalid statement.
-    pub fn statement(&self, sender: u16, exchange: &ExchangeId, problem: &impl Display, bytes: &[u8]) {
+    pub(crate) fn statement(&self, sender: u16, exchange: &ExchangeId, problem: &impl Display, bytes: &[u8]) {
         self.blame_sender(
             sender,
             MisbehaviorKind::Statement,
@@ -305,7 +305,7 @@ impl MisbehaviorReporter {
 
     /// Blames the signer of an entry that opens a round with invalid statements. The header's signature must already be
     /// verified, and its batch must contain `command`.
-    pub fn opening(&self, head: &Signed<EntryHeader>, problem: &impl Display, command: &Command) {
+    pub(crate) fn opening(&self, head: &Signed<EntryHeader>, problem: &impl Display, command: &Command) {
         let (signer, header) = (*head.signer(), head.payload());
         let subject = format!("entry {} of term {}: {problem}", header.sequence, header.term);
         if !self.0.remember_offence(MisbehaviorKind::Opening, &signer, &subject) {
@@ -348,7 +348,7 @@ impl MisbehaviorReporter {
 
     /// Blames a member for two conflicting votes, on the same log size or the same entry. Both signatures must already
     /// be verified.
-    pub fn votes(&self, votes: [Signed<Vote>; 2]) {
+    pub(crate) fn votes(&self, votes: [Signed<Vote>; 2]) {
         let [first, second] = votes.each_ref().map(Signed::payload);
         if first.log_size == second.log_size && first.log_root != second.log_root {
             self.convict(Equivocation::Roots(Box::new(votes)));
@@ -376,12 +376,12 @@ impl MisbehaviorReporter {
     }
 
     /// Convicts a leader that has signed two different entries for one term and sequence.
-    pub fn entries(&self, headers: [Signed<EntryHeader>; 2]) {
+    pub(crate) fn entries(&self, headers: [Signed<EntryHeader>; 2]) {
         self.convict(Equivocation::Entries(Box::new(headers)));
     }
 
     /// Verifies and stores a proof of equivocation, and blames the culprit. Returns whether it was valid and new.
-    pub fn convict(&self, equivocation: Equivocation) -> bool {
+    pub(crate) fn convict(&self, equivocation: Equivocation) -> bool {
         let (kind, signer, position) = match &equivocation {
             Equivocation::Leaves(votes) => {
                 let [first, _] = &**votes;

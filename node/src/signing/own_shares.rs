@@ -19,7 +19,7 @@ use crate::host::cores;
 /// A core takes several seconds to sign this many shares, whereas a token arrives within a second.
 const CACHE_CAPACITY_PER_CORE: usize = 2048;
 
-pub struct OwnShares {
+pub(crate) struct OwnShares {
     pub(super) view: Arc<View>,
     index: u16,
     pub(super) shares: Mutex<LruCache<Message, SignatureShare>>,

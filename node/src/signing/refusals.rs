@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 use super::metrics;
 
 /// The maximum number of refusals that are retained.
-pub const KEPT: usize = 256;
+pub(crate) const KEPT: usize = 256;
 
 /// What was refused, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RefusalRecord {
+pub(crate) struct RefusalRecord {
     /// The kind of signature that was requested.
     pub asked: SigningRequestKind,
     pub exchange: ExchangeId,
@@ -34,7 +34,7 @@ pub struct RefusalRecord {
 }
 
 #[derive(Debug, Default)]
-pub struct RecentRefusalsToSign(Mutex<VecDeque<RefusalRecord>>);
+pub(crate) struct RecentRefusalsToSign(Mutex<VecDeque<RefusalRecord>>);
 
 impl RecentRefusalsToSign {
     pub(super) fn add(
@@ -68,7 +68,7 @@ impl RecentRefusalsToSign {
     }
 
     /// All retained refusals, newest first.
-    pub fn newest(&self) -> Vec<RefusalRecord> {
+    pub(crate) fn newest(&self) -> Vec<RefusalRecord> {
         self.0.lock().iter().rev().cloned().collect()
     }
 }

@@ -71,8 +71,8 @@ use crate::store::stored_votes::{
 use crate::store::{
     self, ColumnFamilySpec, Database, Durability, ScanOrder, StoredVotes, WriteOps, WriterHandle,
 };
-pub use forked_log_entries::ForkedLogEntry;
-pub use previous_epoch::MailIndex;
+pub(crate) use forked_log_entries::ForkedLogEntry;
+pub(crate) use previous_epoch::MailIndex;
 
 const VOTED_LEAVES: ColumnFamilySpec = ColumnFamilySpec::new("voted");
 const BALLOTS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("ballots");
@@ -176,7 +176,7 @@ fn read_receipt(bytes: &[u8]) -> Result<ReceiptArrivalRecord, Error> {
     Ok(ReceiptArrivalRecord { seen_at, nro_and_nrr: evidence })
 }
 
-pub struct PageOfMailDeadlines {
+pub(crate) struct PageOfMailDeadlines {
     /// Each exchange with its deadline.
     pub found: Vec<(ExchangeId, Timestamp)>,
     /// The key at which the next page starts, if there is one.
@@ -215,7 +215,8 @@ impl Store {
         META,
     ];
     /// The column families that contain the parties' signed evidence.
-    pub const SIGNED: [ColumnFamilySpec; 4] = [RECEIPTS, FORK_EVIDENCE, FORK_OPENINGS, BUNDLE_EVIDENCE];
+    pub(crate) const SIGNED: [ColumnFamilySpec; 4] =
+        [RECEIPTS, FORK_EVIDENCE, FORK_OPENINGS, BUNDLE_EVIDENCE];
 
     /// Opens the store that belongs to `share`, and binds a share that was never used to a new one.
     pub async fn open(
@@ -283,17 +284,17 @@ impl Store {
     }
 
     /// Records a member's verified message if its number is the highest so far. It stays in memory until a later write.
-    pub fn note(&self, member: KeyId, number: u64, bytes: &[u8]) {
+    pub(crate) fn note(&self, member: KeyId, number: u64, bytes: &[u8]) {
         self.latest_signatures.lock().record(member, number, bytes);
     }
 
     /// A member's highest-numbered signed message that this server has seen.
-    pub fn newest(&self, member: &KeyId) -> Option<Vec<u8>> {
+    pub(crate) fn newest(&self, member: &KeyId) -> Option<Vec<u8>> {
         self.latest_signatures.lock().get(member).map(<[u8]>::to_vec)
     }
 
     /// Syncs those of the members' latest signed messages that are not on disk yet.
-    pub async fn write_newest(&self) -> Result<(), Error> {
+    pub(crate) async fn write_newest(&self) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         self.put_latest_signatures(&mut ops);
         if ops.is_empty() {
@@ -310,7 +311,7 @@ impl Store {
 
     /// Durably records that this server was rolled back: it has signed a message with a higher counter than it has
     /// stored.
-    pub async fn roll_back(&self, stored_counter: u64, signed_counter: u64) -> Result<(), Error> {
+    pub(crate) async fn roll_back(&self, stored_counter: u64, signed_counter: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(META, ROLLED_BACK, Writer::new().array(2).uint(stored_counter).uint(signed_counter).finish());
         Ok(self.writer.write(ops, Durability::Synced).await?)
@@ -327,7 +328,7 @@ impl Store {
     }
 
     /// The longest evidence log that this server has signed; none before the first.
-    pub fn longest_signed_log(&self) -> Result<Option<MerkleTreeHead>, Error> {
+    pub(crate) fn longest_signed_log(&self) -> Result<Option<MerkleTreeHead>, Error> {
         let Some(bytes) = self.database.get(META, SIGNED_TREE_HEAD)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("the signed log position", 2, "2")?;
@@ -349,7 +350,7 @@ impl Store {
     }
 
     /// What this server has signed about an exchange: its vote and its acknowledgement in this round, and its promise.
-    pub fn prior_signatures(
+    pub(crate) fn prior_signatures(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -373,7 +374,7 @@ impl Store {
     }
 
     /// The highest round in which this server has voted on an exchange, in this epoch.
-    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
+    pub(crate) fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
         let last = self
             .database
             .prefix(VOTED_LEAVES, exchange.as_bytes(), ScanOrder::Descending)?
@@ -383,7 +384,7 @@ impl Store {
     }
 
     /// All exchanges for which this server has promised a round.
-    pub fn promised_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
+    pub(crate) fn promised_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         let promised = self.database.range(PROMISED_ROUNDS, &[], None, ScanOrder::Ascending)?;
         promised
             .map(|entry| {
@@ -394,12 +395,12 @@ impl Store {
     }
 
     /// The first receipt that this server saw for the exchange.
-    pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Error> {
+    pub(crate) fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Error> {
         self.database.get(RECEIPTS, exchange.as_bytes())?.map(|bytes| read_receipt(&bytes)).transpose()
     }
 
     /// Durably stores a receipt, unless the exchange already has one.
-    pub async fn put_receipt(
+    pub(crate) async fn put_receipt(
         &self,
         exchange: &ExchangeId,
         receipt: &ReceiptArrivalRecord,
@@ -422,7 +423,7 @@ impl Store {
     }
 
     /// The first entry whose signed evidence may still be in this store. That of earlier entries has been deleted.
-    pub fn kept_from(&self) -> Result<u64, Error> {
+    pub(crate) fn kept_from(&self) -> Result<u64, Error> {
         match self.database.get(META, EVIDENCE_KEPT_FROM)? {
             None => Ok(1),
             Some(bytes) => Ok(u64::from_be_bytes(
@@ -433,7 +434,7 @@ impl Store {
 
     /// The deadlines of exchanges whose signed evidence is in this store. Reads up to `max_records` of a column of
     /// [`Self::SIGNED`], starting at the key `from`.
-    pub fn deadlines(
+    pub(crate) fn deadlines(
         &self,
         column: ColumnFamilySpec,
         from: &[u8],
@@ -462,7 +463,7 @@ impl Store {
 
     /// Deletes the signed evidence of these exchanges, and records that entries before `next` have none left. Keeps the
     /// time at which a receipt was first seen.
-    pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
+    pub(crate) async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for exchange in exchanges {
             if let Some(ReceiptArrivalRecord { seen_at, nro_and_nrr: Some(_) }) = self.receipt(exchange)? {
@@ -487,7 +488,7 @@ impl Store {
     }
 
     /// Sequence of the last entry that a ballot was chosen for; 0 before the first.
-    pub fn last_voted_sequence(&self) -> Result<u64, Error> {
+    pub(crate) fn last_voted_sequence(&self) -> Result<u64, Error> {
         let last = self.database.last(BALLOTS)?;
         last.map_or(Ok(0), |(key, _)| {
             let key: [u8; 8] =
@@ -497,12 +498,12 @@ impl Store {
     }
 
     /// The latest time of an entry in which this server has voted for a leaf.
-    pub fn latest_ballot_time(&self) -> Result<Timestamp, Error> {
+    pub(crate) fn latest_ballot_time(&self) -> Result<Timestamp, Error> {
         self.vote_time(LATEST_BALLOT_TIME)
     }
 
     /// The latest creation time of a mail on which this server has voted in a direct round.
-    pub fn latest_direct_creation(&self) -> Result<Timestamp, Error> {
+    pub(crate) fn latest_direct_creation(&self) -> Result<Timestamp, Error> {
         self.vote_time(LATEST_DIRECT_CREATION)
     }
 
@@ -513,7 +514,7 @@ impl Store {
     }
 
     /// The ballot chosen for exactly this block.
-    pub fn own_ballot(&self, block: &AppliedEntryRecord) -> Result<Option<StoredBallot>, Error> {
+    pub(crate) fn own_ballot(&self, block: &AppliedEntryRecord) -> Result<Option<StoredBallot>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         let has_log_root = read_field_count(&mut reader, "a batch of votes", 3..=4)? == 4;
@@ -527,7 +528,7 @@ impl Store {
     }
 
     /// `None` if no ballot was chosen for this sequence, for any block; otherwise whether the ballot has a leaf.
-    pub fn has_nonempty_ballot(&self, sequence: u64) -> Result<Option<bool>, Error> {
+    pub(crate) fn has_nonempty_ballot(&self, sequence: u64) -> Result<Option<bool>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         read_field_count(&mut reader, "a batch of votes", 3..=4)?;
@@ -537,7 +538,7 @@ impl Store {
 
     /// The number of the last message signed in this epoch. Votes, statements and acknowledgements share one counter,
     /// which only a single task increments.
-    pub fn signature_counter(&self) -> Result<u64, Error> {
+    pub(crate) fn signature_counter(&self) -> Result<u64, Error> {
         match self.database.get(META, SIGNATURE_COUNTER)? {
             None => Ok(0),
             Some(bytes) => {
@@ -610,13 +611,13 @@ impl Store {
     }
 
     /// The stored votes on an entry: those of its quorum certificates, or those that make it a checkpoint.
-    pub fn certificate(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
+    pub(crate) fn certificate(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
         let votes = self.database.get_or_salvage(CERTIFICATES, certificate_key(block))?;
         votes.map_or_else(|| Ok(Vec::new()), |bytes| read_votes(&bytes, block))
     }
 
     /// The location of an exchange's highest-round stored certificate, whichever log it belongs to.
-    pub fn certificate_location(
+    pub(crate) fn certificate_location(
         &self,
         exchange: &ExchangeId,
     ) -> Result<Option<QuorumCertificateLocation>, Error> {
@@ -637,7 +638,7 @@ impl Store {
     }
 
     /// The stored statement for an exchange and round.
-    pub fn stored_promise(
+    pub(crate) fn stored_promise(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -648,7 +649,7 @@ impl Store {
 
     /// Atomically syncs a statement for an exchange and round, its promise, and the commands that opened earlier
     /// rounds, which could be lost with the ledger. Returns the statement with its number assigned.
-    pub async fn state(
+    pub(crate) async fn state(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -668,7 +669,7 @@ impl Store {
     }
 
     /// What this server has acknowledged for an exchange and round: the number and the leaf's hash.
-    pub fn acknowledged_leaf(
+    pub(crate) fn acknowledged_leaf(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -684,7 +685,7 @@ impl Store {
     }
 
     /// Atomically syncs this server's acknowledgements of the certificates of these leaves.
-    pub async fn acknowledge(&self, leaves: &[Leaf]) -> Result<(), Error> {
+    pub(crate) async fn acknowledge(&self, leaves: &[Leaf]) -> Result<(), Error> {
         let (mut ops, mut number) = (WriteOps::new(), self.signature_counter()?);
         for leaf in leaves {
             number = number.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
@@ -708,7 +709,7 @@ impl Store {
     }
 
     /// Atomically syncs a quorum's acknowledgements for each of these exchanges and rounds.
-    pub async fn put_acknowledgements(
+    pub(crate) async fn put_acknowledgements(
         &self,
         quorums: &[(ExchangeId, VotingRound, Vec<Signed<QuorumCertificateAck>>)],
     ) -> Result<(), Error> {

@@ -68,7 +68,7 @@ pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 const MAX_STUCK_REPORTS: usize = 1024;
 
 /// This task's interface to Raft: leadership, and the submission of commands.
-pub trait CommandProposer: Send + Sync + 'static {
+pub(crate) trait CommandProposer: Send + Sync + 'static {
     /// A stream of the entries that arrive from leaders; `None` if there is no such stream.
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         None
@@ -80,7 +80,7 @@ pub trait CommandProposer: Send + Sync + 'static {
 }
 
 #[derive(Clone)]
-pub struct Options {
+pub(crate) struct Options {
     pub witness: signing::SigningHandle,
     /// Assembles the token if that turns out to be possible without a new round.
     pub collector: SignatureShareCollector,
@@ -91,17 +91,17 @@ pub struct Options {
 
 /// Reports exchanges whose signature shares are refused.
 #[derive(Clone)]
-pub struct NewRoundTrigger(mpsc::Sender<ExchangeId>);
+pub(crate) struct NewRoundTrigger(mpsc::Sender<ExchangeId>);
 
 impl NewRoundTrigger {
     /// Reports that a quorum of shares could not be collected for this exchange, whose token somebody awaits.
-    pub fn report_stuck(&self, exchange: ExchangeId) {
+    pub(crate) fn report_stuck(&self, exchange: ExchangeId) {
         // A full queue may drop the report, because the caller repeats it.
         let _ = self.0.try_send(exchange);
     }
 }
 
-pub struct VotingRoundTask {
+pub(crate) struct VotingRoundTask {
     options: Options,
     stuck_reports: mpsc::Receiver<ExchangeId>,
     /// When refused shares were first and last reported, by exchange.
@@ -109,16 +109,16 @@ pub struct VotingRoundTask {
     scheduler: RoundScheduler,
 }
 
-pub struct FailedVoteRetryQueue(mpsc::Receiver<ExchangeId>);
+pub(crate) struct FailedVoteRetryQueue(mpsc::Receiver<ExchangeId>);
 
 /// Creates the channel over which stuck exchanges are reported to the task.
-pub fn reports() -> (NewRoundTrigger, FailedVoteRetryQueue) {
+pub(crate) fn reports() -> (NewRoundTrigger, FailedVoteRetryQueue) {
     let (sender, receiver) = mpsc::channel(MAX_STUCK_REPORTS);
     (NewRoundTrigger(sender), FailedVoteRetryQueue(receiver))
 }
 
 impl VotingRoundTask {
-    pub fn new(options: Options, reports: FailedVoteRetryQueue) -> Self {
+    pub(crate) fn new(options: Options, reports: FailedVoteRetryQueue) -> Self {
         Self {
             options,
             stuck_reports: reports.0,
@@ -127,7 +127,7 @@ impl VotingRoundTask {
         }
     }
 
-    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut next_check_at = ticker::next(CHECK_INTERVAL);
         let mut attempts = FuturesUnordered::new();
         let Options { witness, lead: proposer, .. } = &self.options;

@@ -67,7 +67,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Why a snapshot is rejected.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("{problem} (in record {record} of the snapshot)")]
     At {
         /// The record's number, counting from 1 (the state record).
@@ -394,7 +394,7 @@ impl SnapshotImporter {
 }
 
 /// Describes this file's metrics to the exporter.
-pub fn describe() {
+pub(crate) fn describe() {
     describe_counter!(
         "fairpost_snapshot_forks_total",
         "Snapshots from other members that contradict this server's ledger."

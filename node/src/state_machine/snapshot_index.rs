@@ -30,7 +30,7 @@ use crate::store::{Ledger, LedgerReadView};
 
 /// Decides at which entry snapshots end.
 #[derive(Clone)]
-pub struct SnapshotEndIndexPolicy {
+pub(crate) struct SnapshotEndIndexPolicy {
     witness: Store,
     log: LogStore,
     /// The highest sequence at which a snapshot has ended.
@@ -39,7 +39,7 @@ pub struct SnapshotEndIndexPolicy {
 
 impl SnapshotEndIndexPolicy {
     /// `witness` supplies the checkpoint, and `log` the entries after it.
-    pub fn new(witness: Store, log: LogStore) -> Self {
+    pub(crate) fn new(witness: Store, log: LogStore) -> Self {
         Self { witness, log, highest_end: Arc::default() }
     }
 

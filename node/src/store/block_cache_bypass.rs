@@ -12,7 +12,7 @@ thread_local! {
 
 /// Runs `read` so that nothing it reads from any database enters the block cache, except users' certificates. A pass
 /// over a whole epoch would otherwise evict what requests need, and grow the process to the cache's full size.
-pub fn without_caching<T>(read: impl FnOnce() -> T) -> T {
+pub(crate) fn without_caching<T>(read: impl FnOnce() -> T) -> T {
     struct Restore(bool);
     impl Drop for Restore {
         fn drop(&mut self) {

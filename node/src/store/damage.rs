@@ -32,7 +32,7 @@ static LATEST_FINDING: Mutex<Option<String>> = Mutex::new(None);
 static HAS_NEW_MARKER: AtomicBool = AtomicBool::new(false);
 
 /// Records `error` if it shows corruption.
-pub fn note(error: &Error) {
+pub(crate) fn note(error: &Error) {
     let Error::Corrupt { path, reason } = error else { return };
     *FINDING_COUNTS.lock().entry(path.clone()).or_default() += 1;
     // Damage in a directory that was set aside is known already. Its databases are at most two levels below it.
@@ -51,7 +51,7 @@ pub fn note(error: &Error) {
 }
 
 /// Forgets a database's damage, after it has been read in full without an error.
-pub fn clear(path: &Path) -> Result<(), Error> {
+pub(crate) fn clear(path: &Path) -> Result<(), Error> {
     if exists(&path.join(MARKER_FILE))? {
         let removed = fs::remove_file(path.join(MARKER_FILE)).and_then(|()| sync_directory(path));
         removed.map_err(|error| Error::io(path, &error))?;
@@ -61,30 +61,30 @@ pub fn clear(path: &Path) -> Result<(), Error> {
 }
 
 /// How often this database has reported corruption since the process started.
-pub fn findings(path: &Path) -> u64 {
+pub(crate) fn findings(path: &Path) -> u64 {
     FINDING_COUNTS.lock().get(path).copied().unwrap_or_default()
 }
 
 /// Like [`clear`], unless the number of [`findings`] has grown beyond `count_before`.
-pub fn clear_unless_found_again(path: &Path, count_before: u64) -> Result<(), Error> {
+pub(crate) fn clear_unless_found_again(path: &Path, count_before: u64) -> Result<(), Error> {
     let findings = FINDING_COUNTS.lock();
     if findings.get(path).is_some_and(|count| *count > count_before) { Ok(()) } else { clear(path) }
 }
 
 /// Whether damage was recorded since the last call that no earlier start knew of.
-pub fn take_is_new() -> bool {
+pub(crate) fn take_is_new() -> bool {
     HAS_NEW_MARKER.swap(false, Ordering::Relaxed)
 }
 
 /// Ensures that this database's known damage is recorded on disk. Returns whether the next start will see damage.
-pub fn persist(path: &Path) -> bool {
+pub(crate) fn persist(path: &Path) -> bool {
     reason(path).is_some_and(|reason| {
         path.join(MARKER_FILE).exists() || write_file(path, MARKER_FILE, &reason).is_ok()
     })
 }
 
 /// Loads what an earlier process has recorded. Returns whether the database is damaged.
-pub fn recall(path: &Path) -> Result<bool, Error> {
+pub(crate) fn recall(path: &Path) -> Result<bool, Error> {
     if let Some(bytes) = read_file(&path.join(MARKER_FILE))? {
         DAMAGE_REASONS.lock().insert(path.to_owned(), serde_json::from_slice(&bytes).unwrap_or_default());
     }
@@ -92,24 +92,24 @@ pub fn recall(path: &Path) -> Result<bool, Error> {
 }
 
 /// Why this database is damaged; `None` if no damage is known.
-pub fn reason(path: &Path) -> Option<String> {
+pub(crate) fn reason(path: &Path) -> Option<String> {
     DAMAGE_REASONS.lock().get(path).cloned()
 }
 
 /// The damaged databases in or at this directory, with the reasons.
-pub fn below(directory: &Path) -> Vec<(PathBuf, String)> {
+pub(crate) fn below(directory: &Path) -> Vec<(PathBuf, String)> {
     let reasons = DAMAGE_REASONS.lock();
     let reasons_in_directory = reasons.iter().filter(|(path, _)| path.starts_with(directory));
     reasons_in_directory.map(|(path, reason)| (path.clone(), reason.clone())).collect()
 }
 
 /// The latest finding since the last call, even if it is already repaired.
-pub fn take_latest() -> Option<String> {
+pub(crate) fn take_latest() -> Option<String> {
     LATEST_FINDING.lock().take()
 }
 
 /// Moves a directory to an unused name that begins with `name`, in `parent`. Returns its new path.
-pub fn set_aside(path: &Path, parent: &Path, name: &str) -> Result<PathBuf, Error> {
+pub(crate) fn set_aside(path: &Path, parent: &Path, name: &str) -> Result<PathBuf, Error> {
     let (mut new_path, mut number) = (parent.join(format!("{name}.{SET_ASIDE_EXTENSION}")), 1);
     while exists(&new_path)? {
         number += 1;

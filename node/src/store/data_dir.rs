@@ -83,12 +83,13 @@ impl DataDir {
     }
 
     /// Whether a node has ever used this directory: its identity file or any of its databases exists.
-    pub fn is_known(path: &Path) -> bool {
+    pub(crate) fn is_known(path: &Path) -> bool {
         path.join(IDENTITY_FILE).exists()
             || DatabaseKind::ALL.iter().any(|store| path.join(store.name()).exists())
     }
 
-    pub fn path(&self) -> &Path {
+    #[cfg(test)]
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -159,7 +160,7 @@ impl DataDir {
     }
 
     /// Whether damage is on record for this database.
-    pub fn is_damaged(&self, kind: DatabaseKind) -> Result<bool, Error> {
+    pub(crate) fn is_damaged(&self, kind: DatabaseKind) -> Result<bool, Error> {
         damage::recall(&match kind {
             DatabaseKind::Ledger => self.ledger_path(self.generation()?),
             _ => self.path.join(kind.name()),

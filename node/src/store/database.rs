@@ -21,9 +21,9 @@ use super::write_batch::WriteOp;
 use super::{Durability, Error, WriteBatchSink, WriteOps, damage, torn_writes};
 use crate::host::background_work::BackgroundThrottle;
 use open_files::OpenFiles;
-pub use scrub::DatabaseScrub;
+pub(crate) use scrub::DatabaseScrub;
 
-pub type KeyValue = (Box<[u8]>, Box<[u8]>);
+pub(crate) type KeyValue = (Box<[u8]>, Box<[u8]>);
 
 /// A RocksDB column family: a named part of a database, with its own key space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -33,31 +33,31 @@ pub struct ColumnFamilySpec {
 }
 
 impl ColumnFamilySpec {
-    pub const fn new(name: &'static str) -> Self {
+    pub(crate) const fn new(name: &'static str) -> Self {
         Self { name, filters: BloomFilterPolicy::Files }
     }
 
     /// A column that every request searches, mostly for absent keys. A memtable's filter counts against the write
     /// buffers even while the memtable is empty, so other columns have none.
-    pub const fn searched_often(name: &'static str) -> Self {
+    pub(crate) const fn searched_often(name: &'static str) -> Self {
         Self { name, filters: BloomFilterPolicy::FilesAndMemtable }
     }
 
     /// A column without Bloom filters: for keys that either exist or lie beyond all existing ones, or that are only
     /// read in ranges.
-    pub const fn unfiltered(name: &'static str) -> Self {
+    pub(crate) const fn unfiltered(name: &'static str) -> Self {
         Self { name, filters: BloomFilterPolicy::None }
     }
 
     /// Its name on disk.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         self.name
     }
 }
 
 /// In which order entries are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ScanOrder {
+pub(crate) enum ScanOrder {
     /// From the smallest key on.
     Ascending,
     /// From the largest key on.
@@ -179,7 +179,7 @@ impl Database {
         Ok(Self::new(path, db, columns, Default::default(), None))
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0.path
     }
 
@@ -188,7 +188,11 @@ impl Database {
     /// # Errors
     ///
     /// If the disk fails, or what is read does not match its checksum.
-    pub fn get(&self, column: ColumnFamilySpec, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn get(
+        &self,
+        column: ColumnFamilySpec,
+        key: impl AsRef<[u8]>,
+    ) -> Result<Option<Vec<u8>>, Error> {
         self.0
             .db
             .get_cf_opt(self.0.column(column)?, key, &read_options())
@@ -200,7 +204,7 @@ impl Database {
     /// # Errors
     ///
     /// If the disk fails, or what is read does not match its checksum.
-    pub fn get_once(
+    pub(crate) fn get_once(
         &self,
         column: ColumnFamilySpec,
         key: impl AsRef<[u8]>,
@@ -218,7 +222,7 @@ impl Database {
     /// # Errors
     ///
     /// If the disk fails, or what is read does not match its checksum.
-    pub fn get_front(
+    pub(crate) fn get_front(
         &self,
         column: ColumnFamilySpec,
         key: impl AsRef<[u8]>,
@@ -234,7 +238,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column. Each step of the iterator can also fail.
-    pub fn range(
+    pub(crate) fn range(
         &self,
         column: ColumnFamilySpec,
         from: &[u8],
@@ -264,7 +268,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column. Each step of the iterator can also fail.
-    pub fn prefix(
+    pub(crate) fn prefix(
         &self,
         column: ColumnFamilySpec,
         prefix: &[u8],
@@ -282,7 +286,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column, or the disk fails.
-    pub fn last(&self, column: ColumnFamilySpec) -> Result<Option<KeyValue>, Error> {
+    pub(crate) fn last(&self, column: ColumnFamilySpec) -> Result<Option<KeyValue>, Error> {
         self.range(column, &[], None, ScanOrder::Descending)?.next().transpose()
     }
 
@@ -292,7 +296,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column, or the disk fails.
-    pub fn reclaim(&self, column: ColumnFamilySpec, last: &[u8]) -> Result<(), Error> {
+    pub(crate) fn reclaim(&self, column: ColumnFamilySpec, last: &[u8]) -> Result<(), Error> {
         self.flush_all()?;
         let (db, column) = (&self.0.db, self.0.column(column)?);
         // Files that hold nothing else go at once, also those that end with `last`; what shares a file with entries
@@ -308,7 +312,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column, or the disk fails.
-    pub fn erase_old_versions(
+    pub(crate) fn erase_old_versions(
         &self,
         column: ColumnFamilySpec,
         from: Option<&[u8]>,
@@ -398,7 +402,7 @@ impl Database {
 
     /// The number of RocksDB background errors, such as a compaction that ran out of space. After one, background work
     /// stops until the database is reopened.
-    pub fn failures(&self) -> u64 {
+    pub(crate) fn failures(&self) -> u64 {
         self.0.db.property_int_value("rocksdb.background-errors").ok().flatten().unwrap_or_default()
     }
 
@@ -412,13 +416,13 @@ impl Database {
     /// A snapshot of the current state, unaffected by later writes.
     ///
     /// It keeps old versions on disk, so hold it no longer than needed.
-    pub fn view(&self) -> ReadSnapshot<'_> {
+    pub(crate) fn view(&self) -> ReadSnapshot<'_> {
         ReadSnapshot { db: &self.0, snapshot: self.0.db.snapshot() }
     }
 }
 
 /// A fixed state of a database.
-pub struct ReadSnapshot<'a> {
+pub(crate) struct ReadSnapshot<'a> {
     db: &'a Inner,
     snapshot: SnapshotWithThreadMode<'a, DB>,
 }
@@ -429,16 +433,17 @@ impl ReadSnapshot<'_> {
     /// # Errors
     ///
     /// As [`Database::get`].
-    pub fn get(&self, column: ColumnFamilySpec, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn get(
+        &self,
+        column: ColumnFamilySpec,
+        key: impl AsRef<[u8]>,
+    ) -> Result<Option<Vec<u8>>, Error> {
         self.snapshot.get_cf(self.db.column(column)?, key).map_err(|error| self.db.error(&error))
     }
 
     /// The entries of this view with keys from `from`, inclusive, to `to`, exclusive, or to the end.
-    ///
-    /// # Errors
-    ///
-    /// As [`Database::range`].
-    pub fn range(
+    #[cfg(test)]
+    pub(crate) fn range(
         &self,
         column: ColumnFamilySpec,
         from: &[u8],
@@ -451,11 +456,8 @@ impl ReadSnapshot<'_> {
     }
 
     /// The entries of this view whose keys begin with `prefix`.
-    ///
-    /// # Errors
-    ///
-    /// As [`Database::prefix`].
-    pub fn prefix(
+    #[cfg(test)]
+    pub(crate) fn prefix(
         &self,
         column: ColumnFamilySpec,
         prefix: &[u8],
@@ -474,7 +476,7 @@ impl fmt::Debug for ReadSnapshot<'_> {
 }
 
 /// Entries of one column, read one by one.
-pub struct KeyValueIterator<'a> {
+pub(crate) struct KeyValueIterator<'a> {
     db: &'a Inner,
     inner: DBIterator<'a>,
 }

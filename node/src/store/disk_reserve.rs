@@ -24,7 +24,7 @@ const FILE_NAME: &str = "reserve";
 
 /// Which writes a node accepts, depending on its free disk space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LowDiskWritePolicy {
+pub(crate) enum LowDiskWritePolicy {
     #[default]
     All,
     /// Rejects exchanges that are not yet decided.
@@ -34,7 +34,7 @@ pub enum LowDiskWritePolicy {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DiskSpace {
+pub(crate) struct DiskSpace {
     /// Bytes that an unprivileged process may still write.
     pub free: u64,
     /// The file system's total size in bytes.
@@ -43,7 +43,7 @@ pub struct DiskSpace {
 
 impl DiskSpace {
     /// Measures this directory's file system. Blocks if the disk hangs.
-    pub fn of(directory: &Path) -> Result<Self, Error> {
+    pub(crate) fn of(directory: &Path) -> Result<Self, Error> {
         let stats = statvfs(directory).map_err(|error| Error::io(directory, &error.into()))?;
         let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
         Ok(Self { free: bytes(stats.f_bavail), all: bytes(stats.f_blocks) })
@@ -52,14 +52,14 @@ impl DiskSpace {
 
 /// The reserve of one data directory.
 #[derive(Clone, Debug)]
-pub struct DiskReserve {
+pub(crate) struct DiskReserve {
     directory: PathBuf,
     bytes: u64,
 }
 
 impl DiskReserve {
     /// A reserve of `bytes`. The default is a sixteenth of the disk within fixed bounds, but at most a quarter of it.
-    pub fn new(directory: &Path, bytes: Option<u64>) -> Result<Self, Error> {
+    pub(crate) fn new(directory: &Path, bytes: Option<u64>) -> Result<Self, Error> {
         let bytes = match bytes {
             Some(bytes) => bytes,
             None => default_size(DiskSpace::of(directory)?.all),
@@ -67,17 +67,17 @@ impl DiskReserve {
         Ok(Self { directory: directory.to_owned(), bytes })
     }
 
-    pub const fn bytes(&self) -> u64 {
+    pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// The disk's space, in which the reserve does not count as free.
-    pub fn space(&self) -> Result<DiskSpace, Error> {
+    pub(crate) fn space(&self) -> Result<DiskSpace, Error> {
         DiskSpace::of(&self.directory)
     }
 
     /// How many bytes of the reserve are allocated.
-    pub fn kept(&self) -> u64 {
+    pub(crate) fn kept(&self) -> u64 {
         // The file may be sparse, so count its allocated blocks.
         let allocated = |file: fs::Metadata| file.blocks().saturating_mul(512).min(file.len());
         fs::metadata(self.path()).map_or(0, allocated).min(self.bytes)
@@ -85,7 +85,7 @@ impl DiskReserve {
 
     /// Allocates as much of the reserve as fits, but leaves some space for writes in progress. Frees what a larger
     /// reserve has left.
-    pub fn keep(&self) -> Result<(), Error> {
+    pub(crate) fn keep(&self) -> Result<(), Error> {
         if fs::metadata(self.path()).is_ok_and(|file| file.len() > self.bytes) {
             self.modify_file(|file| file.set_len(self.bytes))?;
         }
@@ -100,7 +100,7 @@ impl DiskReserve {
     }
 
     /// Releases most of the reserve, so that the databases can open. The rest is kept for another attempt.
-    pub fn release_most(&self) -> Result<(), Error> {
+    pub(crate) fn release_most(&self) -> Result<(), Error> {
         let remaining_bytes = self.kept() / 4;
         self.modify_file(|file| file.set_len(remaining_bytes))
     }

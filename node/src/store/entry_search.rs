@@ -9,7 +9,7 @@ use super::{Error, Ledger};
 
 impl Ledger {
     /// The exchange's record from this voting round.
-    pub fn exchange_in(
+    pub(crate) fn exchange_in(
         &self,
         id: &ExchangeId,
         round: VotingRound,
@@ -23,7 +23,7 @@ impl Ledger {
     /// An `index` before that entry is not enough, even though the entries in between would only be replayed: a
     /// Byzantine leader may have put the next entry before this one. That entry had no effect here, but would take
     /// effect on a node that continues from `index`.
-    pub fn had(&self, index: u64, sequence: u64, history: &Digest) -> Result<bool, Error> {
+    pub(crate) fn had(&self, index: u64, sequence: u64, history: &Digest) -> Result<bool, Error> {
         let stored_history = match self.block(sequence)? {
             Some(block) => (block.index <= index).then_some(block.history),
             None => (sequence == 0).then(|| LedgerState::empty().history),
@@ -34,7 +34,7 @@ impl Ledger {
 
     /// Binary search for the sequence of the first entry for which `predicate` is true; one above the last if there is
     /// none. `predicate` must stay true for all later entries.
-    pub fn first_entry(&self, predicate: impl Fn(&AppliedEntryRecord) -> bool) -> Result<u64, Error> {
+    pub(crate) fn first_entry(&self, predicate: impl Fn(&AppliedEntryRecord) -> bool) -> Result<u64, Error> {
         let (mut low, mut high) = (1, self.state().sequence.saturating_add(1));
         while low < high {
             let middle = low.midpoint(high);

@@ -58,10 +58,11 @@ use super::{
     WriteBatchSink as _, WriteOps, without_caching,
 };
 use crate::host::json::parse_json;
-pub use hard_linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
+use hard_linked_ledgers::LinkedLedger;
+pub use hard_linked_ledgers::MAX_LINKED_LEDGERS;
 pub use import::AppendPolicy;
-pub use salvage::{Salvage, SalvageExtent};
-pub use set_aside::DamagedHistory;
+pub(crate) use salvage::{Salvage, SalvageExtent};
+pub(crate) use set_aside::DamagedHistory;
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
 const LEAF_RECORDS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("kept");
@@ -119,7 +120,7 @@ impl StoredVerdictRecord {
     }
 
     /// Its record in an evidence log, for the leaf with this index.
-    pub fn to_bytes(&self, index: u64) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self, index: u64) -> Vec<u8> {
         let Self { nro, evidence, dropped, token, acknowledgements } = self;
         let (nro, evidence) = (nro.as_deref(), evidence.as_deref());
         let token = token.as_ref().map(<[u8; Token::SIZE]>::as_slice);
@@ -227,7 +228,7 @@ impl ArchivedEpochMetadata {
     }
 
     /// Whether it has at least as many verdicts and proofs.
-    pub const fn covers(&self, other: &Self) -> bool {
+    pub(crate) const fn covers(&self, other: &Self) -> bool {
         self.verdicts >= other.verdicts && self.proofs >= other.proofs
     }
 
@@ -354,14 +355,9 @@ impl PastEpochStore {
         self.0.epochs.read().get(&epoch).cloned().unwrap_or_default()
     }
 
-    /// Whether a readable epoch has a token of this exchange with its quorum certificate.
-    pub fn has_certified(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        Ok(self.readable_locations(exchange)?.0.iter().any(|location| location.has_certificate))
-    }
-
     /// Whether a readable epoch has a certified record of this exchange that [ends its import](is_final) from
     /// `previous_epoch`. If the caller `trusts_logs`, any certified leaf of an archived log does.
-    pub fn has_final_record(
+    pub(crate) fn has_final_record(
         &self,
         exchange: &ExchangeId,
         previous_epoch: u32,
@@ -422,7 +418,7 @@ impl PastEpochStore {
     }
 
     /// The exchanges that have a token here, and those in linked ledgers, from `from` on.
-    pub fn exchange_ids(&self, from: &ExchangeId) -> Result<IdPage, Error> {
+    pub(crate) fn exchange_ids(&self, from: &ExchangeId) -> Result<IdPage, Error> {
         let linked_logs = self.linked_logs()?;
         let mut page = self.0.database.exchange_ids(INDEX, &[], from)?;
         for log in linked_logs {
@@ -445,7 +441,11 @@ impl PastEpochStore {
     }
 
     /// The entry of this epoch's log that has the exchange's verdict, and the leaf's index in it.
-    pub fn entry_with(&self, exchange: &ExchangeId, epoch: u32) -> Result<Option<(Entry, usize)>, Error> {
+    pub(crate) fn entry_with(
+        &self,
+        exchange: &ExchangeId,
+        epoch: u32,
+    ) -> Result<Option<(Entry, usize)>, Error> {
         let epoch_location =
             self.locations(exchange, epoch)?.into_iter().find(|location| location.epoch == epoch);
         let Some(Location { leaf_index: Some(leaf_index), position, .. }) = epoch_location else {
@@ -455,7 +455,7 @@ impl PastEpochStore {
     }
 
     /// The stored evidence of the leaf at `leaf_index` in this entry.
-    pub fn leaf_record(
+    pub(crate) fn leaf_record(
         &self,
         epoch: u32,
         entry: &Entry,
@@ -488,7 +488,7 @@ impl PastEpochStore {
     }
 
     /// The log's right edge after this entry; none if the log is shorter.
-    pub fn frontier(&self, epoch: u32, sequence: u64) -> Result<Option<MerkleFrontier>, Error> {
+    pub(crate) fn frontier(&self, epoch: u32, sequence: u64) -> Result<Option<MerkleFrontier>, Error> {
         let mut base_sequence = sequence - sequence % FRONTIER_INTERVAL;
         let mut frontier = MerkleFrontier::new();
         if let Some(log) = self.linked_log(epoch)?.filter(|log| base_sequence <= log.last_sequence) {
@@ -515,7 +515,7 @@ impl PastEpochStore {
     }
 
     /// About `max_bytes` of this epoch's encoded records from the cursor on, and the cursor of the rest.
-    pub fn records(
+    pub(crate) fn records(
         &self,
         epoch: u32,
         cursor: &[u8],
@@ -558,7 +558,7 @@ impl PastEpochStore {
     }
 
     /// The exchanges for which the index has no quorum certificate.
-    pub fn uncertified(&self) -> Result<impl Iterator<Item = Result<ExchangeId, Error>>, Error> {
+    pub(crate) fn uncertified(&self) -> Result<impl Iterator<Item = Result<ExchangeId, Error>>, Error> {
         let uncertified = |(id, bytes): super::KeyValue| {
             ExchangeId::from_slice(&id)
                 .filter(|_| !Location::parse_all(&bytes).iter().any(|location| location.has_certificate))
@@ -567,7 +567,11 @@ impl PastEpochStore {
     }
 
     /// Notes that these members of the epoch have erased their shares.
-    pub fn note_erased(&self, epoch: u32, members: impl IntoIterator<Item = u16>) -> Result<(), Error> {
+    pub(crate) fn note_erased(
+        &self,
+        epoch: u32,
+        members: impl IntoIterator<Item = u16>,
+    ) -> Result<(), Error> {
         self.update(epoch, |state, _| {
             state.erased.extend(members);
             Ok(())

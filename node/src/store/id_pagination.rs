@@ -8,7 +8,7 @@ use super::{ColumnFamilySpec, Database, Error, Ledger};
 
 /// Ascending ids.
 #[derive(Default)]
-pub struct IdPage {
+pub(crate) struct IdPage {
     pub ids: Vec<ExchangeId>,
     /// Where the next page begins; none after the last.
     pub next: Option<ExchangeId>,
@@ -16,12 +16,12 @@ pub struct IdPage {
 
 impl IdPage {
     /// The most ids on a page.
-    pub const SIZE: usize = 4096;
+    pub(crate) const SIZE: usize = 4096;
     /// Where the first page begins.
-    pub const FIRST: ExchangeId = ExchangeId::new([0; 32]);
+    pub(crate) const FIRST: ExchangeId = ExchangeId::new([0; 32]);
 
     /// The first page of these IDs, which must be sorted and may contain duplicates.
-    pub fn of<E>(sorted_ids: impl Iterator<Item = Result<ExchangeId, E>>) -> Result<Self, E> {
+    pub(crate) fn of<E>(sorted_ids: impl Iterator<Item = Result<ExchangeId, E>>) -> Result<Self, E> {
         let mut ids = Vec::new();
         for id in sorted_ids {
             let id = id?;
@@ -48,7 +48,7 @@ impl IdPage {
 
 impl Database {
     /// The exchanges whose ids follow `prefix` in this column's keys, from `from` on.
-    pub fn exchange_ids(
+    pub(crate) fn exchange_ids(
         &self,
         column: ColumnFamilySpec,
         prefix: &[u8],
@@ -64,13 +64,13 @@ impl Database {
 }
 
 impl Ledger {
-    pub fn exchange_ids(&self, from: &ExchangeId) -> Result<IdPage, Error> {
+    pub(crate) fn exchange_ids(&self, from: &ExchangeId) -> Result<IdPage, Error> {
         self.generation().database.exchange_ids(EXCHANGES, &[], from)
     }
 
     /// Those of these ascending IDs that have no record here. One scan finds most of the others, at a fraction of the
     /// cost of a lookup each.
-    pub fn lacking(&self, ids: Vec<ExchangeId>) -> Result<Vec<ExchangeId>, Error> {
+    pub(crate) fn lacking(&self, ids: Vec<ExchangeId>) -> Result<Vec<ExchangeId>, Error> {
         let Some(first) = ids.first() else { return Ok(ids) };
         let (scanned_ids, mut missing_ids) = (self.exchange_ids(first)?.ids, Vec::new());
         for id in ids.into_iter().filter(|id| scanned_ids.binary_search(id).is_err()) {

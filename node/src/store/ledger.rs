@@ -41,7 +41,6 @@ use self::records::{
     parse_block, put_applied, read_record, rebuild_progress, record_of_round, recorded_outcome, stored_state,
     token_key,
 };
-pub use self::retention::RetentionProgress;
 use super::revocations::{self, RevokedCertificates};
 use super::snapshot_install::LedgerDatabase;
 use super::{
@@ -56,13 +55,8 @@ use crate::ledger::EpochTimeRange;
 pub struct VerifiedThresholdSignature([u8; Token::SIZE]);
 
 impl VerifiedThresholdSignature {
-    pub const fn to_bytes(&self) -> [u8; Token::SIZE] {
+    pub(crate) const fn to_bytes(&self) -> [u8; Token::SIZE] {
         self.0
-    }
-
-    /// Wraps a token that was verified before it was stored.
-    pub const fn stored(bytes: [u8; Token::SIZE]) -> Self {
-        Self(bytes)
     }
 }
 
@@ -97,7 +91,7 @@ struct Inner {
 }
 
 impl Ledger {
-    pub const COLUMNS: &[ColumnFamilySpec] =
+    pub(crate) const COLUMNS: &[ColumnFamilySpec] =
         &[EXCHANGES, EARLIER_ROUNDS, CERTIFICATES, BLOCKS, MERKLE_NODES, TOKENS, META];
 
     /// Opens the ledger in this data directory, and loads its state.
@@ -148,7 +142,7 @@ impl Ledger {
     }
 
     /// The time range of the exchanges that this epoch decides.
-    pub fn tenure(&self) -> &EpochTimeRange {
+    pub(crate) fn tenure(&self) -> &EpochTimeRange {
         &self.0.tenure
     }
 
@@ -171,14 +165,14 @@ impl Ledger {
     }
 
     /// Stages a new, empty database next to this one. Waits until the previous staged database is gone.
-    pub async fn stage(&self) -> Result<StagedLedger, Error> {
+    pub(crate) async fn stage(&self) -> Result<StagedLedger, Error> {
         let staging_guard = Arc::clone(&self.0.staging_lock).lock_owned().await;
         StagedLedger::new(self.clone(), staging_guard)
     }
 
     /// Like `stage`, but starts with a copy of this ledger, and returns where that ends. The copy is cheap because it
     /// shares the files.
-    pub async fn stage_copy(&self) -> Result<(StagedLedger, Option<RebuildProgress>), Error> {
+    pub(crate) async fn stage_copy(&self) -> Result<(StagedLedger, Option<RebuildProgress>), Error> {
         let staging_guard = Arc::clone(&self.0.staging_lock).lock_owned().await;
         let ledger = self.clone();
         let copy_result =
@@ -187,7 +181,7 @@ impl Ledger {
     }
 
     /// This ledger's position; `None` before its first entry.
-    pub fn end_position(&self) -> Result<Option<LedgerPosition>, Error> {
+    pub(crate) fn end_position(&self) -> Result<Option<LedgerPosition>, Error> {
         Ok(rebuild_progress(&self.generation().database)?.map(|progress| progress.position()))
     }
 
@@ -231,17 +225,18 @@ impl Ledger {
     }
 
     /// The number of the level in the view or the log, which may be below the one in force.
-    pub fn recorded_level(&self, view: &View) -> FeatureLevel {
+    pub(crate) fn recorded_level(&self, view: &View) -> FeatureLevel {
         self.0.state.read().level(view)
     }
 
     /// The feature level that applies to the next entry.
-    pub fn level(&self, view: &View) -> FeatureLevel {
+    pub(crate) fn level(&self, view: &View) -> FeatureLevel {
         self.recorded_level(view).max(FeatureLevel::OLDEST)
     }
 
     /// All revocations, in their original encoding.
-    pub fn revocations(&self) -> Result<Vec<Vec<u8>>, Error> {
+    #[cfg(test)]
+    pub(crate) fn revocations(&self) -> Result<Vec<Vec<u8>>, Error> {
         revocations::all(&self.generation().database)
     }
 
@@ -250,17 +245,17 @@ impl Ledger {
     }
 
     /// When a certificate's revocation was recorded, if known.
-    pub fn revoked_at(&self, certificate: &Digest) -> Result<Option<Timestamp>, Error> {
+    pub(crate) fn revoked_at(&self, certificate: &Digest) -> Result<Option<Timestamp>, Error> {
         revocations::revoked_at(&self.generation().database, certificate)
     }
 
     /// Watches the sequence of the last entry.
-    pub fn watch(&self) -> watch::Receiver<u64> {
+    pub(crate) fn watch(&self) -> watch::Receiver<u64> {
         self.0.sequence.subscribe()
     }
 
     /// Sequence of the last entry; 0 before the first.
-    pub fn last(&self) -> u64 {
+    pub(crate) fn last(&self) -> u64 {
         *self.0.sequence.borrow()
     }
 
@@ -280,29 +275,29 @@ impl Ledger {
     }
 
     /// Sequence of the last entry that this node has from a snapshot; 0 if there is none. It never applied those.
-    pub fn last_snapshot_sequence(&self) -> u64 {
+    pub(crate) fn last_snapshot_sequence(&self) -> u64 {
         self.0.last_snapshot_sequence.load(Ordering::SeqCst)
     }
 
     /// A counter that increases when a snapshot replaces the ledger, or entries are undone. While it is unchanged, a
     /// block read after this call is still part of the ledger.
-    pub fn edition(&self) -> u64 {
+    pub(crate) fn edition(&self) -> u64 {
         self.0.edition.load(Ordering::SeqCst)
     }
 
     /// The quorum's votes on the last entry of the installed snapshot, as passed to
     /// [`StagedLedger::put_checkpoint_votes`], if any.
-    pub fn checkpoint_votes(&self) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn checkpoint_votes(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, CHECKPOINT_VOTES)
     }
 
     /// The exchange's record from its latest voting round, if it is decided.
-    pub fn exchange(&self, id: &ExchangeId) -> Result<Option<DecidedMailRecord>, Error> {
+    pub(crate) fn exchange(&self, id: &ExchangeId) -> Result<Option<DecidedMailRecord>, Error> {
         exchange(&self.generation().database, id)
     }
 
     /// The full record, with evidence, of the voting round that `outcome` refers to.
-    pub fn with_evidence(&self, outcome: &RecordedMailOutcome) -> Result<DecidedMailRecord, Error> {
+    pub(crate) fn with_evidence(&self, outcome: &RecordedMailOutcome) -> Result<DecidedMailRecord, Error> {
         let generation = self.generation();
         let missing_error = || Error::Corrupt {
             path: generation.database.path().to_owned(),
@@ -313,7 +308,7 @@ impl Ledger {
     }
 
     /// The exchange's record from each voting round, oldest first. Most exchanges have one.
-    pub fn rounds(&self, id: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Error> {
+    pub(crate) fn rounds(&self, id: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Error> {
         let generation = self.generation();
         let Some(last) = exchange(&generation.database, id)? else { return Ok(Vec::new()) };
         let mut rounds = Vec::new();
@@ -327,18 +322,18 @@ impl Ledger {
     }
 
     /// What the entry with this sequence added.
-    pub fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {
+    pub(crate) fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {
         block(&self.generation().database, sequence)
     }
 
     /// Like `block`, but without filling the block cache, for bulk reads.
-    pub fn block_once(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {
+    pub(crate) fn block_once(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {
         let generation = self.generation();
         parse_block(&generation.database, generation.database.get_once(BLOCKS, sequence.to_be_bytes())?)
     }
 
     /// The token of an exchange, if it was ever combined here.
-    pub fn token(
+    pub(crate) fn token(
         &self,
         exchange: &ExchangeId,
         verdict: Verdict,
@@ -373,12 +368,12 @@ impl Ledger {
     }
 
     /// Up to where Raft's log was applied, in the consensus layer's own encoding.
-    pub fn position(&self) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn position(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, RAFT_POSITION)
     }
 
     /// The last membership that Raft's log set, in the consensus layer's own encoding.
-    pub fn membership(&self) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn membership(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, MEMBERSHIP)
     }
 
@@ -409,12 +404,12 @@ impl Ledger {
     }
 
     /// Sets the write policy and the free space in MiB. While space is low, inessential writes are skipped.
-    pub fn set_write_policy(&self, policy: LowDiskWritePolicy, free_mib: u64) {
+    pub(crate) fn set_write_policy(&self, policy: LowDiskWritePolicy, free_mib: u64) {
         *self.0.write_policy.write() = (policy, free_mib);
     }
 
     /// As [`super::Database::failures`].
-    pub fn failures(&self) -> u64 {
+    pub(crate) fn failures(&self) -> u64 {
         self.generation().database.failures()
     }
 
@@ -429,7 +424,7 @@ impl Ledger {
     }
 
     /// Tests whether the disk accepts a synced write. This also syncs all earlier writes.
-    pub async fn probe(&self) -> Result<(), Error> {
+    pub(crate) async fn probe(&self) -> Result<(), Error> {
         self.check_write_policy(LowDiskWritePolicy::All)?;
         let mut ops = WriteOps::new();
         ops.put(META, PROBE, Bytes::new());

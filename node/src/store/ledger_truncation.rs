@@ -21,7 +21,7 @@ impl Ledger {
     /// # Errors
     ///
     /// If the ledger has no entry `to`, or the disk fails.
-    pub async fn undo(&self, to: u64, position: Bytes) -> Result<(), Error> {
+    pub(crate) async fn undo(&self, to: u64, position: Bytes) -> Result<(), Error> {
         let _paused = self.pause_commits().await;
         let generation = self.generation();
         let (database, mut ops) = (&generation.database, WriteOps::new());

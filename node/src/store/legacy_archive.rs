@@ -20,15 +20,15 @@ const COLUMNS: &[ColumnFamilySpec] = &[EXCHANGES, CERTIFICATES, PROOFS, EPOCHS];
 
 /// The archive's database. Clones share it.
 #[derive(Clone)]
-pub struct LegacyArchive(Database);
+pub(crate) struct LegacyArchive(Database);
 
 impl LegacyArchive {
-    pub fn path(data: &Path) -> PathBuf {
+    pub(crate) fn path(data: &Path) -> PathBuf {
         data.join("archive")
     }
 
     /// The archive in this data directory, if there is one.
-    pub fn open(data: &Path, memory: &MemoryBudget) -> Result<Option<Self>, Error> {
+    pub(crate) fn open(data: &Path, memory: &MemoryBudget) -> Result<Option<Self>, Error> {
         let path = Self::path(data);
         damage::exists(&path)?.then(|| Database::open(&path, COLUMNS, memory).map(Self)).transpose()
     }
@@ -46,7 +46,7 @@ impl LegacyArchive {
         Ok(())
     }
 
-    pub fn get(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+    pub(crate) fn get(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         let Some(proof) = self.0.get(PROOFS, id.as_bytes())? else { return Ok(None) };
         let corrupt = |reason: String| Error::Corrupt { path: self.0.path().to_owned(), reason };
         let DecidedMailRecord { leaf, nro, evidence, dropped, .. } =
@@ -66,7 +66,7 @@ impl LegacyArchive {
     }
 
     /// The epochs in it, each with the size of the log that was archived.
-    pub fn epochs(&self) -> Result<Vec<(u32, u64)>, Error> {
+    pub(crate) fn epochs(&self) -> Result<Vec<(u32, u64)>, Error> {
         let mut epochs = Vec::new();
         for row in self.0.range(EPOCHS, &[], None, ScanOrder::Ascending)? {
             let (epoch, size) = row?;
@@ -77,7 +77,7 @@ impl LegacyArchive {
     }
 
     /// Up to `max_records` records from the cursor on, and the cursor of the rest if there are more.
-    pub fn records(
+    pub(crate) fn records(
         &self,
         cursor: &[u8],
         max_records: usize,

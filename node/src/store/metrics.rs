@@ -15,14 +15,14 @@ use metrics::{Unit, describe_histogram, histogram};
 use super::{DatabaseKind, Durability};
 
 /// Seconds for one synced batch to the Raft log.
-pub const LOG_FSYNC_SECONDS: &str = "fairpost_log_fsync_seconds";
+pub(crate) const LOG_FSYNC_SECONDS: &str = "fairpost_log_fsync_seconds";
 /// Seconds for one batch to the ledger.
-pub const LEDGER_WRITE_SECONDS: &str = "fairpost_ledger_write_seconds";
+pub(crate) const LEDGER_WRITE_SECONDS: &str = "fairpost_ledger_write_seconds";
 /// Seconds for one synced batch to the witness database.
-pub const WITNESS_FSYNC_SECONDS: &str = "fairpost_witness_fsync_seconds";
+pub(crate) const WITNESS_FSYNC_SECONDS: &str = "fairpost_witness_fsync_seconds";
 
 /// Tells the installed recorder what the metrics of this module mean. Call it once, after installing it.
-pub fn describe() {
+pub(crate) fn describe() {
     describe_histogram!(LOG_FSYNC_SECONDS, Unit::Seconds, "Time to write and sync one batch to the Raft log");
     describe_histogram!(LEDGER_WRITE_SECONDS, Unit::Seconds, "Time to write one batch to the ledger");
     describe_histogram!(

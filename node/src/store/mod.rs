@@ -49,7 +49,7 @@ mod id_pagination;
 mod ledger;
 mod ledger_truncation;
 mod legacy_archive;
-pub mod metrics;
+pub(crate) mod metrics;
 mod options;
 mod proved_mail_count;
 mod proved_up_to_index;
@@ -62,29 +62,31 @@ mod torn_writes;
 mod write_batch;
 mod writer;
 
-pub use block_cache_bypass::without_caching;
+pub(crate) use block_cache_bypass::without_caching;
 pub use data_dir::{DataDir, MemberAndClusterId};
 pub(crate) use data_dir::{FORMAT_LEVEL_5, FORMAT_MIGRATED};
-pub use database::{
-    ColumnFamilySpec, Database, DatabaseScrub, KeyValue, KeyValueIterator, ReadSnapshot, ScanOrder,
-};
-pub use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
+pub use database::{ColumnFamilySpec, Database};
+pub(crate) use database::{DatabaseScrub, KeyValue, ScanOrder};
+pub(crate) use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
 pub use error::Error;
 pub use history::{
-    AppendPolicy, ArchivedEpochMetadata, ArchivedLogEntry, DamagedHistory, EpochImportStatus, LinkedLedger,
-    MAX_LINKED_LEDGERS, PastEpochStore, Salvage, SalvageExtent, StoredVerdictRecord,
+    AppendPolicy, ArchivedEpochMetadata, ArchivedLogEntry, EpochImportStatus, MAX_LINKED_LEDGERS,
+    PastEpochStore, StoredVerdictRecord,
 };
-pub use id_pagination::IdPage;
-pub use ledger::{Ledger, LedgerReadView, RetentionProgress, SnapshotRecord, VerifiedThresholdSignature};
-pub use legacy_archive::LegacyArchive;
+pub(crate) use history::{DamagedHistory, Salvage, SalvageExtent};
+pub(crate) use id_pagination::IdPage;
+pub use ledger::{Ledger, LedgerReadView, SnapshotRecord, VerifiedThresholdSignature};
+pub(crate) use legacy_archive::LegacyArchive;
 pub use options::MemoryBudget;
-pub use secure_deletion::LastSecureDeletion;
-pub use snapshot_install::{LedgerOpenOptions, RestoredLedger, StagedLedger};
+pub(crate) use secure_deletion::LastSecureDeletion;
+pub use snapshot_install::LedgerOpenOptions;
+pub(crate) use snapshot_install::{RestoredLedger, StagedLedger};
 pub use stored_proofs::{NO_TOKEN, read_stored_proofs};
 pub use stored_votes::StoredVotes;
-pub use write_batch::WriteOps;
+pub(crate) use write_batch::WriteOps;
+pub(crate) use writer::Durability;
 pub(crate) use writer::WriteBatchSink;
-pub use writer::{Durability, Writer, WriterHandle};
+pub use writer::{Writer, WriterHandle};
 
 #[cfg(test)]
 pub(crate) use compact_mail_record::pack;
@@ -102,7 +104,7 @@ pub enum DatabaseKind {
 }
 
 impl DatabaseKind {
-    pub const ALL: [Self; 3] = [Self::Log, Self::Ledger, Self::Witness];
+    pub(crate) const ALL: [Self; 3] = [Self::Log, Self::Ledger, Self::Witness];
 
     /// Its name, which is also that of its subdirectory in the data directory.
     pub const fn name(self) -> &'static str {

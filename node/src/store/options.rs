@@ -36,7 +36,7 @@ pub struct MemoryBudget {
 
 impl MemoryBudget {
     /// About `bytes` in all.
-    pub fn new(bytes: usize) -> Self {
+    pub(crate) fn new(bytes: usize) -> Self {
         Self {
             cache: Cache::new_lru_cache(bytes),
             bytes,
@@ -47,7 +47,7 @@ impl MemoryBudget {
     }
 
     /// A background job for each core, and 64 MiB for each unless `bytes` are given.
-    pub fn for_cores(cores: usize, bytes: Option<usize>) -> Self {
+    pub(crate) fn for_cores(cores: usize, bytes: Option<usize>) -> Self {
         Self { background_jobs: cores, ..Self::new(bytes.unwrap_or(cores * DEFAULT_BYTES / 2)) }
     }
 
@@ -62,7 +62,7 @@ impl MemoryBudget {
     }
 
     /// Empties the block cache, so that every block is read from its file again.
-    pub fn evict_blocks(&self) {
+    pub(crate) fn evict_blocks(&self) {
         let mut cache = self.cache.clone();
         cache.set_capacity(0);
         cache.set_capacity(self.bytes);

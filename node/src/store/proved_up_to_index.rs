@@ -14,14 +14,14 @@ const WATERMARK_KEY: &[u8] = b"proved";
 impl Ledger {
     /// The ledger's generation, and the sequence of the first entry that may decide an exchange which this node cannot
     /// prove alone.
-    pub fn proved_from(&self) -> Result<(u32, u64), Error> {
+    pub(crate) fn proved_from(&self) -> Result<(u32, u64), Error> {
         let current_generation = self.generation();
         Ok((current_generation.number, first_unproved(&current_generation.database)?))
     }
 
     /// Records that this node can prove all exchanges before the entry `from`. Does nothing if `generation` is no
     /// longer the current generation.
-    pub async fn put_proved_from(&self, generation: u32, from: u64) -> Result<(), Error> {
+    pub(crate) async fn put_proved_from(&self, generation: u32, from: u64) -> Result<(), Error> {
         self.check_write_policy(LowDiskWritePolicy::NothingNew)?;
         let current_generation = self.generation();
         let last_proved_block = block(&current_generation.database, from.saturating_sub(1))?;

@@ -62,7 +62,7 @@ impl RevokedCertificates {
 
 impl Ledger {
     /// The certificates that this ledger revokes, and since when; [`Timestamp::EPOCH`] if that is not known.
-    pub fn revocation_dates(&self) -> Result<BTreeMap<Digest, Timestamp>, Error> {
+    pub(crate) fn revocation_dates(&self) -> Result<BTreeMap<Digest, Timestamp>, Error> {
         let generation = self.generation();
         let mut dates: BTreeMap<_, _> =
             self.revoked().with_set(&generation.database, self.tenure().revocations(), |revoked| {
@@ -92,7 +92,7 @@ impl Ledger {
     }
 
     /// The revocation of this certificate, in its original encoding.
-    pub fn revocation(&self, certificate: &Digest) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn revocation(&self, certificate: &Digest) -> Result<Option<Vec<u8>>, Error> {
         if !self.is_revoked(certificate)? {
             return Ok(None);
         }
@@ -117,6 +117,7 @@ fn load(database: &Database, in_force: &RevocationsInForce) -> Result<HashSet<Di
 }
 
 /// All revocations, in their original encoding.
+#[cfg(test)]
 pub(super) fn all(database: &Database) -> Result<Vec<Vec<u8>>, Error> {
     let rows = database.prefix(META, REVOCATION_PREFIX, ScanOrder::Ascending)?;
     rows.map(|revocation| Ok(revocation?.1.into_vec())).collect()

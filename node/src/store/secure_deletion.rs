@@ -33,7 +33,7 @@ const LAST_ERASURE_KEY: &[u8] = b"erased";
 
 /// The last erasure that was completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastSecureDeletion {
+pub(crate) struct LastSecureDeletion {
     /// When it began, by this node's clock.
     pub began: Timestamp,
     /// The first entry whose signed bytes were kept at that time; 0 if something else was dropped since.
@@ -42,7 +42,7 @@ pub struct LastSecureDeletion {
 
 impl Ledger {
     /// When dropped evidence was last erased from the files, and up to which entry.
-    pub fn erasure(&self) -> Result<LastSecureDeletion, Error> {
+    pub(crate) fn erasure(&self) -> Result<LastSecureDeletion, Error> {
         let bytes = self.generation().database.get(META, LAST_ERASURE_KEY)?.unwrap_or_default();
         let (started_at, first_retained) = match bytes.as_chunks().0 {
             [started_at, first_retained] => {
@@ -56,7 +56,7 @@ impl Ledger {
         })
     }
 
-    pub async fn put_erasure(
+    pub(crate) async fn put_erasure(
         &self,
         LastSecureDeletion { began: started_at, kept_from: first_retained }: LastSecureDeletion,
     ) -> Result<(), Error> {
@@ -71,7 +71,7 @@ impl Ledger {
 
     /// Erases dropped data, and the certificates that no record uses. Returns false if it must be retried, because disk
     /// space is low or the ledger was replaced or truncated meanwhile. Must not be called concurrently.
-    pub async fn erase_dropped(&self) -> Result<bool, Error> {
+    pub(crate) async fn erase_dropped(&self) -> Result<bool, Error> {
         if self.check_write_policy(LowDiskWritePolicy::All).is_err() {
             return Ok(false);
         }

@@ -130,7 +130,7 @@ impl Drop for RemoveOnDrop {
 }
 
 /// A generation that is being built. Dropping it before it is installed removes it.
-pub struct StagedLedger {
+pub(crate) struct StagedLedger {
     ledger: Ledger,
     generation: LedgerDatabase,
     ops: WriteOps,
@@ -182,7 +182,7 @@ impl StagedLedger {
     }
 
     /// The last round of this exchange that was put.
-    pub fn round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
+    pub(crate) fn round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
         match self.unwritten_rounds.get(exchange) {
             Some(round) => Ok(Some(*round)),
             None => {
@@ -192,14 +192,14 @@ impl StagedLedger {
         }
     }
 
-    pub async fn put_block(&mut self, verified: &VerifiedLogEntry) -> Result<(), Error> {
+    pub(crate) async fn put_block(&mut self, verified: &VerifiedLogEntry) -> Result<(), Error> {
         put_block(&mut self.ops, &verified.block);
         put_nodes(&mut self.ops, &verified.nodes);
         self.write_if_large().await
     }
 
     /// Adds an exchange's record from one voting round. Rounds must be added in order.
-    pub async fn put_exchange(&mut self, exchange: &DecidedMailRecord) -> Result<(), Error> {
+    pub(crate) async fn put_exchange(&mut self, exchange: &DecidedMailRecord) -> Result<(), Error> {
         let Leaf { exchange: id, round, .. } = exchange.leaf;
         if self.unwritten_rounds.contains_key(&id) {
             // Flush first: `put_exchange` reads the previous round's record from the database.
@@ -212,13 +212,13 @@ impl StagedLedger {
 
     /// Adds a quorum's votes on the last entry, in the witness's encoding, to show to members that later get a snapshot
     /// from this node.
-    pub fn put_checkpoint_votes(&mut self, votes: Vec<u8>) {
+    pub(crate) fn put_checkpoint_votes(&mut self, votes: Vec<u8>) {
         self.ops.put(META, CHECKPOINT_VOTES, votes);
     }
 
     /// Writes the state and position, carries over the current ledger's tokens, and syncs, which makes it ready to
     /// install. A copy already has the tokens, except for those added since, which other members have.
-    pub async fn finish(
+    pub(crate) async fn finish(
         mut self,
         position: Option<Bytes>,
         membership: Option<Bytes>,
@@ -276,7 +276,7 @@ impl StagedLedger {
 }
 
 /// A complete and synced generation. Dropping it before [`RestoredLedger::install`] removes it.
-pub struct RestoredLedger {
+pub(crate) struct RestoredLedger {
     ledger: Ledger,
     generation: LedgerDatabase,
     state: LedgerState,
@@ -293,7 +293,7 @@ impl RestoredLedger {
     /// # Errors
     ///
     /// [`Error::Fork`] if they differ, or the error of a failed disk.
-    pub fn check(&self) -> Result<(), Error> {
+    pub(crate) fn check(&self) -> Result<(), Error> {
         let last = self.ledger.state().sequence;
         for sequence in self.last_checked_sequence.load(Ordering::SeqCst).saturating_add(1)..=last {
             // A Merkle root commits to all leaves up to its entry, and to their number.
@@ -312,7 +312,7 @@ impl RestoredLedger {
     /// # Errors
     ///
     /// As [`Self::check`], against the ledger at that moment, which then stays in place.
-    pub async fn install(self) -> Result<(), Error> {
+    pub(crate) async fn install(self) -> Result<(), Error> {
         self.check()?;
         // The guard is bound first, so that it is dropped last.
         let Self { _staging_guard, ledger, generation, state, .. } = self;

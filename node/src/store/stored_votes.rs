@@ -74,7 +74,7 @@ impl StoredVotes {
     }
 
     /// A scrub of the whole database that they are in.
-    pub fn scrub(&self) -> DatabaseScrub {
+    pub(crate) fn scrub(&self) -> DatabaseScrub {
         self.0.scrub()
     }
 

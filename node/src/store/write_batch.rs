@@ -4,7 +4,7 @@ use super::ColumnFamilySpec;
 
 /// Changes to one database that are applied atomically, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct WriteOps {
+pub(crate) struct WriteOps {
     list: Vec<WriteOp>,
     bytes: usize,
 }
@@ -32,11 +32,11 @@ pub(super) enum WriteOp {
 const OP_OVERHEAD_BYTES: usize = 32;
 
 impl WriteOps {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
-    pub fn put(
+    pub(crate) fn put(
         &mut self,
         column: ColumnFamilySpec,
         key: impl AsRef<[u8]>,
@@ -47,14 +47,14 @@ impl WriteOps {
         self.add(WriteOp::Put { column, key, value }, bytes)
     }
 
-    pub fn delete(&mut self, column: ColumnFamilySpec, key: impl AsRef<[u8]>) -> &mut Self {
+    pub(crate) fn delete(&mut self, column: ColumnFamilySpec, key: impl AsRef<[u8]>) -> &mut Self {
         let key = key.as_ref().to_vec();
         let bytes = key.len();
         self.add(WriteOp::Delete { column, key }, bytes)
     }
 
     /// Removes all keys from `from`, inclusive, to `to`, exclusive.
-    pub fn delete_range(
+    pub(crate) fn delete_range(
         &mut self,
         column: ColumnFamilySpec,
         from: impl AsRef<[u8]>,
@@ -66,18 +66,19 @@ impl WriteOps {
     }
 
     /// Appends all operations of `other`.
-    pub fn append(&mut self, other: Self) -> &mut Self {
+    #[cfg(test)]
+    pub(crate) fn append(&mut self, other: Self) -> &mut Self {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.list.extend(other.list);
         self
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
     /// About how many bytes these changes take in memory.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.bytes
     }
 

@@ -34,7 +34,7 @@ const BATCH_BYTES: usize = 8 << 20;
 
 /// How durable a write must be before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Durability {
+pub(crate) enum Durability {
     /// It survives a crash of this process, but perhaps not of the machine.
     Buffered,
     /// It is on disk: it survives a crash of the machine.
@@ -146,7 +146,7 @@ impl WriterHandle {
     /// # Errors
     ///
     /// The error that stopped the writer, or [`Error::Closed`].
-    pub async fn write(&self, ops: WriteOps, durability: Durability) -> Result<(), Error> {
+    pub(crate) async fn write(&self, ops: WriteOps, durability: Durability) -> Result<(), Error> {
         let (sender, receiver) = oneshot::channel();
         self.write_then(ops, durability, move |result| _ = sender.send(result)).await?;
         receiver.await.unwrap_or_else(|_| Err(self.stop_reason()))
@@ -158,7 +158,7 @@ impl WriterHandle {
     /// # Errors
     ///
     /// The error that stopped the writer, or [`Error::Closed`]: then nothing is queued, and `on_done` is dropped.
-    pub async fn write_then(
+    pub(crate) async fn write_then(
         &self,
         ops: WriteOps,
         durability: Durability,

@@ -25,7 +25,7 @@ const ACKNOWLEDGED_UNTIL: &str = "fairpost_alarm_acknowledged_until_timestamp_se
 
 /// The acknowledgements that operators have sent to this node. Clones share the same state.
 #[derive(Clone)]
-pub struct Acknowledgements(Arc<Inner>);
+pub(crate) struct Acknowledgements(Arc<Inner>);
 
 struct Inner {
     path: PathBuf,
@@ -52,7 +52,7 @@ struct FileContent {
 
 impl Acknowledgements {
     /// Loads the acknowledgements from `data`. An unreadable file is logged and ignored, which unsilences the alarms.
-    pub fn open(data: &Path, view: &View) -> Self {
+    pub(crate) fn open(data: &Path, view: &View) -> Self {
         describe_gauge!(
             ACKNOWLEDGED_UNTIL,
             Unit::Seconds,
@@ -77,7 +77,7 @@ impl Acknowledgements {
     }
 
     /// Copies the previous epoch's acknowledgements to a new epoch's data directory, unless that has its own.
-    pub fn inherit(previous_data: &Path, data: &Path) {
+    pub(crate) fn inherit(previous_data: &Path, data: &Path) {
         if !data.join(FILE_NAME).exists()
             && let Ok(text) = std::fs::read(previous_data.join(FILE_NAME))
             && let Err(error) = atomic_file::write(&data.join(FILE_NAME), &text)

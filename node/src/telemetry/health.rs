@@ -41,7 +41,7 @@ const FIRST_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One condition that a node must meet to be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ReadinessCheck {
+pub(crate) struct ReadinessCheck {
     /// The check's name: raft, drain, recovery, leader, share, clock, disk or elections. Outside normal operation it is
     /// start, ceremony or stop.
     pub name: &'static str,
@@ -55,7 +55,7 @@ pub struct ReadinessCheck {
 
 impl ReadinessCheck {
     /// A check that has passed if `reason` is `None`, and has otherwise failed for that reason.
-    pub fn new(name: &'static str, reason: Option<String>) -> Self {
+    pub(crate) fn new(name: &'static str, reason: Option<String>) -> Self {
         Self { name, ready: reason.is_none(), because: reason, is_waived: false }
     }
 
@@ -67,7 +67,7 @@ impl ReadinessCheck {
 
 /// The latest readiness checks, and the reason why this node is not ready, if it is not.
 #[derive(Clone)]
-pub struct Health(Arc<Mutex<HealthState>>);
+pub(crate) struct Health(Arc<Mutex<HealthState>>);
 
 struct HealthState {
     not_ready: Option<String>,
@@ -92,16 +92,16 @@ impl Default for Health {
 }
 
 impl Health {
-    pub fn not_ready(&self) -> Option<String> {
+    pub(crate) fn not_ready(&self) -> Option<String> {
         self.0.lock().not_ready.clone()
     }
 
-    pub fn checks(&self) -> Vec<ReadinessCheck> {
+    pub(crate) fn checks(&self) -> Vec<ReadinessCheck> {
         self.0.lock().checks.clone()
     }
 
     /// Whether this node has been unable to vote on verdicts for longer than an election takes.
-    pub fn cannot_vote(&self) -> bool {
+    pub(crate) fn cannot_vote(&self) -> bool {
         self.0.lock().cannot_vote_since.is_some_and(|since| since.elapsed() >= CANNOT_VOTE_THRESHOLD)
     }
 
@@ -139,7 +139,7 @@ impl LocalStatus {
 }
 
 /// Creates the gRPC health service and its reporter. The initial status is "not serving".
-pub async fn reporter() -> (HealthReporter, HealthServer<impl Answers>) {
+pub(crate) async fn reporter() -> (HealthReporter, HealthServer<impl Answers>) {
     let (reporter, server) = tonic_health::server::health_reporter();
     report(&reporter, false).await;
     (reporter, server)
@@ -157,7 +157,7 @@ async fn report(reporter: &HealthReporter, ready: bool) {
     }
 }
 
-pub struct ReadinessMonitor {
+pub(crate) struct ReadinessMonitor {
     /// The sources of this server's status.
     pub own: LocalStatus,
     pub reporter: HealthReporter,
@@ -167,7 +167,7 @@ pub struct ReadinessMonitor {
 }
 
 impl ReadinessMonitor {
-    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         let RequestCoordinator { consensus, drain, .. } = &self.own.contact;
         let mut disk_problem = None;
         let (mut drain_updates, mut leader_updates) = (drain.watch(), consensus.watch_leader());
@@ -332,7 +332,7 @@ impl<T: Send + 'static> BlockingProbe<T> {
     }
 }
 
-pub fn describe() {
+pub(crate) fn describe() {
     metrics::describe_gauge!("fairpost_has_leader", "1 if this server knows a leader.");
 }
 

@@ -13,7 +13,7 @@ use super::member_status_polling::{self, MemberStatusCache};
 use crate::host::clock;
 use crate::telemetry::health::ReadinessCheck;
 
-pub enum Lifecycle {
+pub(crate) enum Lifecycle {
     /// The server is opening its databases, or truncating its log.
     Starting,
     /// The server is waiting for the key ceremony, or taking part in it.
@@ -58,7 +58,7 @@ impl Lifecycle {
     }
 }
 
-pub struct RunningState {
+pub(crate) struct RunningState {
     pub(super) local_status: LocalStatus,
     pub(super) view: Arc<View>,
     index: u16,
@@ -67,7 +67,11 @@ pub struct RunningState {
 }
 
 impl RunningState {
-    pub fn new(index: u16, local_status: LocalStatus, verdicts: mail_outcome_counts::OutcomeCounts) -> Self {
+    pub(crate) fn new(
+        index: u16,
+        local_status: LocalStatus,
+        verdicts: mail_outcome_counts::OutcomeCounts,
+    ) -> Self {
         let view = Arc::clone(&local_status.contact.view);
         Self { local_status, view, index, verdicts, status_cache: Mutex::default() }
     }

@@ -19,7 +19,7 @@ use crate::telemetry::health::Health;
 
 /// The sources from which a node reports its own status. Clones share the same state.
 #[derive(Clone)]
-pub struct LocalStatus {
+pub(crate) struct LocalStatus {
     pub name: String,
     pub contact: RequestCoordinator,
     pub health: Health,
@@ -49,7 +49,7 @@ impl LocalStatus {
         Some((ConditionKind::Damage, format!("{reason}; `fairpostctl key refresh` starts a new log")))
     }
 
-    pub fn node_conditions(&self) -> NodeConditions {
+    pub(crate) fn node_conditions(&self) -> NodeConditions {
         let conditions =
             self.history.proof_conditions().into_iter().chain(self.conditions.all()).chain(self.lost_log());
         let conditions =
@@ -65,7 +65,7 @@ impl LocalStatus {
         }
     }
 
-    pub fn status(&self) -> Result<NodeStatus, signing::Error> {
+    pub(crate) fn status(&self) -> Result<NodeStatus, signing::Error> {
         // Read this before the ledger: a member that sees that this server has stopped takes the reported ledger for
         // final.
         let next_epoch = self.hand_over.next_epoch();

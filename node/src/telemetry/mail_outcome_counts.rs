@@ -79,13 +79,13 @@ impl Counters {
     }
 }
 
-pub struct OutcomeCountingTask {
+pub(crate) struct OutcomeCountingTask {
     ledger: Ledger,
     counters: Arc<Mutex<Counters>>,
 }
 
 #[derive(Clone)]
-pub struct OutcomeCounts(Arc<Mutex<Counters>>);
+pub(crate) struct OutcomeCounts(Arc<Mutex<Counters>>);
 
 impl OutcomeCounts {
     pub(super) fn recent(&self, now: Timestamp) -> RecentMailOutcomes {
@@ -94,12 +94,12 @@ impl OutcomeCounts {
 }
 
 impl OutcomeCountingTask {
-    pub fn new(ledger: Ledger) -> (Self, OutcomeCounts) {
+    pub(crate) fn new(ledger: Ledger) -> (Self, OutcomeCounts) {
         let counters = Arc::<Mutex<Counters>>::default();
         (Self { ledger, counters: Arc::clone(&counters) }, OutcomeCounts(counters))
     }
 
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         let mut sequence = self.ledger.watch();
         if let Err(error) = self.count(&mut sequence).await {
             warn!(%error, "stopped counting mail outcomes: the totals on the status page will be too low");

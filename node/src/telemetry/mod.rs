@@ -22,7 +22,7 @@
 
 pub(crate) mod alarm_acknowledgements;
 pub mod cluster_health;
-pub mod health;
+pub(crate) mod health;
 mod lifecycle;
 mod listener;
 mod local_status;
@@ -30,7 +30,7 @@ mod mail_outcome_counts;
 mod member_status_polling;
 mod recorder;
 mod routes;
-pub mod sampled_gauges;
+pub(crate) mod sampled_gauges;
 mod status_page;
 mod voting_obstacle;
 
@@ -42,11 +42,11 @@ use arc_swap::ArcSwap;
 use metrics_exporter_prometheus::BuildError;
 use tokio::net::TcpListener;
 
-pub use alarm_acknowledgements::Acknowledgements;
-pub use lifecycle::{Lifecycle, RunningState};
-pub use local_status::LocalStatus;
-pub use mail_outcome_counts::{OutcomeCountingTask as CountVerdicts, OutcomeCounts as Verdicts};
-pub use recorder::{Gauges, PrometheusExporter};
+pub(crate) use alarm_acknowledgements::Acknowledgements;
+pub(crate) use lifecycle::{Lifecycle, RunningState};
+pub(crate) use local_status::LocalStatus;
+pub(crate) use mail_outcome_counts::{OutcomeCountingTask as CountVerdicts, OutcomeCounts as Verdicts};
+pub(crate) use recorder::{Gauges, PrometheusExporter};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -58,7 +58,7 @@ pub enum Error {
     Listen { address: SocketAddr, source: std::io::Error },
 }
 
-pub struct Options {
+pub(crate) struct Options {
     pub name: String,
     pub address: SocketAddr,
     /// The HTTP listener's address. With `None` there is no listener, but metrics are still recorded.
@@ -66,14 +66,14 @@ pub struct Options {
     pub started: Instant,
 }
 
-pub struct TelemetryServer {
+pub(crate) struct TelemetryServer {
     listener: Option<TcpListener>,
     handle: TelemetryHandle,
 }
 
 /// Publishes the node's lifecycle stage to the HTTP listener. Clones share the same state.
 #[derive(Clone)]
-pub struct TelemetryHandle(Arc<Shared>);
+pub(crate) struct TelemetryHandle(Arc<Shared>);
 
 struct Shared {
     options: Options,
@@ -83,7 +83,7 @@ struct Shared {
 
 impl TelemetryServer {
     /// Starts recording metrics, and binds the port.
-    pub async fn open(options: Options) -> Result<(Self, TelemetryHandle), Error> {
+    pub(crate) async fn open(options: Options) -> Result<(Self, TelemetryHandle), Error> {
         let listener = match options.listen {
             Some(address) => {
                 let bound = TcpListener::bind(address).await;
@@ -100,7 +100,7 @@ impl TelemetryServer {
         Ok((Self { listener, handle: handle.clone() }, handle))
     }
 
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         let upkeep = recorder::run_upkeep(self.handle.0.metrics.clone());
         match self.listener {
             Some(listener) => {
@@ -113,11 +113,11 @@ impl TelemetryServer {
 
 impl TelemetryHandle {
     /// Publishes the server's lifecycle stage.
-    pub fn set_lifecycle(&self, lifecycle: Lifecycle) {
+    pub(crate) fn set_lifecycle(&self, lifecycle: Lifecycle) {
         self.0.lifecycle.store(Arc::new(lifecycle));
     }
 
-    pub fn metrics(&self) -> PrometheusExporter {
+    pub(crate) fn metrics(&self) -> PrometheusExporter {
         self.0.metrics.clone()
     }
 }

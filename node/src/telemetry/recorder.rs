@@ -36,7 +36,7 @@ tokio::task_local! {
 
 /// The gauges of one engine. Clones share the same state.
 #[derive(Clone)]
-pub struct Gauges(Arc<PrometheusRecorder>);
+pub(crate) struct Gauges(Arc<PrometheusRecorder>);
 
 impl Default for Gauges {
     fn default() -> Self {
@@ -47,28 +47,28 @@ impl Default for Gauges {
 impl Gauges {
     /// Runs `work` so that it sets these gauges. Code outside such a scope sets the exported gauges, which may be
     /// another engine's. So a gauge that is set on another thread or task must also be sampled within the scope.
-    pub fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+    pub(crate) fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
         GAUGES.scope(self.clone(), work)
     }
 }
 
 /// All metrics of the process. Clones share the same state.
 #[derive(Clone)]
-pub struct PrometheusExporter {
+pub(crate) struct PrometheusExporter {
     totals: Arc<PrometheusRecorder>,
     exported_gauges: Arc<ArcSwap<PrometheusRecorder>>,
 }
 
 impl PrometheusExporter {
     /// In Prometheus' text format.
-    pub fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         self.totals.handle().render()
             + &crate::host::stages::render()
             + &self.exported_gauges.load().handle().render()
     }
 
     /// Exports these gauges in place of the previous engine's.
-    pub fn show(&self, gauges: &Gauges) {
+    pub(crate) fn show(&self, gauges: &Gauges) {
         self.exported_gauges.store(Arc::clone(&gauges.0));
     }
 

@@ -47,14 +47,14 @@ impl SilenceTracker {
     }
 }
 
-pub struct GaugeSamplingTask {
+pub(crate) struct GaugeSamplingTask {
     pub index: u16,
     /// The sources of this server's status.
     pub own: LocalStatus,
 }
 
 impl GaugeSamplingTask {
-    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         self.init_metrics();
         let mut silence = SilenceTracker::default();
         loop {
@@ -147,7 +147,7 @@ impl GaugeSamplingTask {
         gauge!("fairpost_compaction_backlog_bytes").set(contact.ledger.compaction_backlog() as f64);
         let history = &self.own.history;
         let is_accepted = self.own.acknowledgements.lost_history(clock::now());
-        history.sample_with(&is_accepted);
+        history.sample(&is_accepted);
         let is_awaited =
             |_: &Timestamp| !history.is_loss_accepted(contact.view.epoch().saturating_sub(1), &is_accepted);
         let deadline =
@@ -185,7 +185,7 @@ fn set_expiry_gauge(kind: &'static str, not_after: Option<Timestamp>) {
 }
 
 /// Describes this file's metrics to the exporter, and sets their initial values.
-pub fn describe() {
+pub(crate) fn describe() {
     describe_gauge!(
         "fairpost_compaction_backlog_bytes",
         "Bytes of the ledger that RocksDB is due to compact."

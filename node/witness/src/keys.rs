@@ -75,7 +75,7 @@ impl IdentityKey {
         self.0.verifying_key()
     }
 
-    pub fn key_id(&self) -> KeyId {
+    pub(crate) fn key_id(&self) -> KeyId {
         key_id(&self.verifying_key())
     }
 

@@ -63,7 +63,7 @@ pub struct ProvenMisconduct {
 
 impl ProvenMisconduct {
     /// Verifies `proof` against `trust`. Returns `None` if it convicts nobody.
-    pub fn of(trust: &Trust, proof: &Misconduct, found_in: &str) -> Option<Self> {
+    pub(crate) fn of(trust: &Trust, proof: &Misconduct, found_in: &str) -> Option<Self> {
         let VerifiedMisconduct { culprit, subject, first, second } = misconduct::verify(proof, trust).ok()?;
         let kind = match &proof.act {
             Equivocation::Leaves(_) => "leaves",

@@ -129,7 +129,7 @@ impl AuditedLog {
     }
 
     /// The number of leaves; 0 if the log could not be read at all.
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.verification.log.as_ref().map_or(0, |log| log.size)
     }
 }
@@ -230,7 +230,7 @@ impl Report {
     }
 
     /// The epochs that were audited, the latest first.
-    pub fn epochs(&self) -> impl Iterator<Item = &AuditedEpoch> {
+    pub(crate) fn epochs(&self) -> impl Iterator<Item = &AuditedEpoch> {
         std::iter::once(&self.newest).chain(&self.earlier_epochs)
     }
 

@@ -77,16 +77,16 @@ pub(crate) use restore::lock_data_directory;
 pub use restore::{RestoreSummary, Restored, Tolerance, restore, restore_intact, restore_with};
 pub use revocations::{VerifiedRevocations, save_revocations};
 pub use save::{BackupWriter, SavedEpoch};
-pub use segments::{LogSegment, parts};
-pub use subdirectories::{unmerged, unmerged_lines};
+pub(crate) use subdirectories::unmerged;
+pub use subdirectories::unmerged_lines;
 pub use verify::{EpochBackupReport, Report, VerifiedFile, verify, verify_replacement, verify_with};
 
 /// The directory in a backup for what a cluster has after a rollback. It is a backup of its own.
 pub const APART: &str = "diverged";
 /// The directory in which version 0.4.0 continued a damaged backup.
-pub const CONTINUED: &str = "continued";
+pub(crate) const CONTINUED: &str = "continued";
 /// The directory in a backup for damaged files that were replaced, or whose loss is acknowledged.
-pub const DAMAGED: &str = "damaged";
+pub(crate) const DAMAGED: &str = "damaged";
 /// Ends a report of missing records.
 pub const ADVICE: &str = "see docs/operating/backup.md#the-job-fails";
 

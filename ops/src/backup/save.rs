@@ -81,7 +81,7 @@ impl<'a> BackupWriter<'a> {
     /// # Errors
     ///
     /// As [`Self::open`].
-    pub async fn open_as(
+    pub(crate) async fn open_as(
         cluster: &'a Cluster,
         folder: &'a Path,
         node: Option<&'a str>,

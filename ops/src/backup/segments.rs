@@ -18,7 +18,7 @@ const EXTENSION: &str = "evidence";
 
 /// One file with part of an epoch's evidence log.
 #[derive(Clone, Debug)]
-pub struct LogSegment {
+pub(crate) struct LogSegment {
     pub path: PathBuf,
     /// Its size in bytes.
     pub bytes: u64,
@@ -36,7 +36,7 @@ impl LogSegment {
     }
 
     /// Index of its first leaf.
-    pub const fn from(&self) -> u64 {
+    pub(crate) const fn from(&self) -> u64 {
         self.header.log.size()
     }
 
@@ -117,7 +117,7 @@ pub(super) fn file_name(path: &Path) -> String {
 /// # Errors
 ///
 /// If the directory or a segment's header cannot be read.
-pub fn parts(folder: &Path) -> Result<Vec<LogSegment>, Error> {
+pub(crate) fn parts(folder: &Path) -> Result<Vec<LogSegment>, Error> {
     let paths = evidence_files(folder)?.into_iter().filter(|path| is_segment(path));
     let mut segments = paths.map(|path| LogSegment::read(&path)).collect::<Result<Vec<_>, _>>()?;
     segments.sort_by_key(LogSegment::sort_key);

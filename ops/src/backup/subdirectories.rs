@@ -10,7 +10,7 @@ use super::{APART, CONTINUED, DAMAGED, Error, revocations};
 use crate::settings::read_trust;
 
 /// The subdirectories that have further proofs, revocations or epochs, or can't be read.
-pub fn unmerged(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn unmerged(folder: &Path) -> Vec<PathBuf> {
     let mut damaged = with_nested_backups(folder);
     damaged.retain(|parent| has_unmerged_damaged_files(folder, parent).unwrap_or(true));
     damaged.into_iter().map(|parent| parent.join(DAMAGED)).chain(unmerged_backups(folder)).collect()

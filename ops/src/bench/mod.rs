@@ -45,7 +45,6 @@ use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::status;
 use aggregate::{MeasurementWindowSamples, RunMeasurements};
 use load::{CompletedTestMail, ServerConnections, WorkQueue};
-pub use percentiles::latency;
 use prepare::PreparedTestMail;
 pub use render::table;
 pub use report::Report;
@@ -170,7 +169,7 @@ pub enum StopCondition {
 pub type Progress = Arc<dyn Fn(&str, usize, usize) + Send + Sync>;
 
 /// Runs the benchmark, blocking the calling thread.
-pub fn run(options: &Options, cluster: &Cluster, progress: Progress) -> Result<Report, Error> {
+pub(crate) fn run(options: &Options, cluster: &Cluster, progress: Progress) -> Result<Report, Error> {
     run_with(options, LongRunOptions::default(), cluster, progress)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::report::Latency;
 
 /// Summarizes latency samples. All values are zero if there are none.
-pub fn latency(samples: impl Iterator<Item = Duration>) -> Latency {
+pub(crate) fn latency(samples: impl Iterator<Item = Duration>) -> Latency {
     let mut seconds: Vec<f64> = samples.map(|sample| sample.as_secs_f64()).collect();
     seconds.sort_by(f64::total_cmp);
     let percentile = |fraction: f64| {

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 /// Version of the JSON schema.
-pub const VERSION: u32 = 1;
+pub(crate) const VERSION: u32 = 1;
 
 /// The results of a run.
 #[derive(Clone, Debug, Serialize)]

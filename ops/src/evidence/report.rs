@@ -122,7 +122,7 @@ pub(crate) fn findings(findings: &Findings) -> Vec<ReportedProblem> {
 
 impl VerificationReport {
     /// The report for a file that is not an evidence log of this cluster.
-    pub fn unreadable(trust: &Trust, problem: String) -> Self {
+    pub(crate) fn unreadable(trust: &Trust, problem: String) -> Self {
         Self {
             version: VERSION,
             valid: false,
@@ -139,12 +139,12 @@ impl VerificationReport {
     }
 
     /// The first reason why the log is invalid, in one line; `None` if it is valid.
-    pub fn first_problem(&self) -> Option<String> {
+    pub(crate) fn first_problem(&self) -> Option<String> {
         self.problem.clone().or_else(|| Some(self.findings.first()?.problem.clone()))
     }
 
     /// The report for a log that was verified up to `problem`, or to its end.
-    pub fn new(trust: &Trust, verified: &VerificationResult, problem: Option<String>) -> Self {
+    pub(crate) fn new(trust: &Trust, verified: &VerificationResult, problem: Option<String>) -> Self {
         let valid = problem.is_none() && verified.findings.count == 0;
         Self {
             valid,

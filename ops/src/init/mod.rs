@@ -50,7 +50,7 @@ use crate::operator;
 pub const PROPOSAL: &str = "cluster.proposal";
 
 /// How far a node's metrics port lies above its gRPC port.
-pub const METRICS_OFFSET: u16 = 100;
+pub(crate) const METRICS_OFFSET: u16 = 100;
 
 /// Why the cluster was not created.
 #[derive(Debug, thiserror::Error)]

@@ -174,7 +174,11 @@ async fn query_members(
 
 impl MailStatusReport {
     /// Builds the report from the members' responses.
-    pub fn new(view: &View, exchange: &ExchangeId, responses: &[MemberResponse<ExchangeDetails>]) -> Self {
+    pub(crate) fn new(
+        view: &View,
+        exchange: &ExchangeId,
+        responses: &[MemberResponse<ExchangeDetails>],
+    ) -> Self {
         let answers: Vec<(&str, &ExchangeDetails)> = successful_responses(responses).collect();
         let epoch = answers.iter().filter_map(|(_, details)| details.epoch).max();
         let is_unsearched =

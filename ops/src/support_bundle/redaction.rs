@@ -20,7 +20,7 @@ const PEM_END: &str = "-----END ";
 
 /// The secrets to redact from text.
 #[derive(Default)]
-pub struct RedactionRules {
+pub(crate) struct RedactionRules {
     secrets: Vec<Zeroizing<String>>,
     /// Files with secrets that can't be read, and why.
     pub(super) read_errors: Vec<String>,
@@ -28,7 +28,7 @@ pub struct RedactionRules {
 
 impl RedactionRules {
     /// Collects the secrets of these nodes from their files.
-    pub fn of<'c>(configs: impl IntoIterator<Item = &'c Config>) -> Self {
+    pub(crate) fn of<'c>(configs: impl IntoIterator<Item = &'c Config>) -> Self {
         let mut secrets = Vec::new();
         let mut read_errors = Vec::new();
         for config in configs {
@@ -64,7 +64,7 @@ impl RedactionRules {
     }
 
     /// Returns the text with secrets, PEM blocks and mail addresses replaced.
-    pub fn redact(&self, text: &str) -> String {
+    pub(crate) fn redact(&self, text: &str) -> String {
         let mut redacted = text.to_owned();
         for secret in &self.secrets {
             if redacted.contains(secret.as_str()) {

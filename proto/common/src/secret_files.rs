@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 pub const MAX_SECRET_BYTES: u64 = 64 * 1024;
 
 /// The variable with the numeric id of a group that may read and write secret files, such as a pod's `fsGroup`.
-pub const SECRETS_GROUP: &str = "FAIRPOST_SECRETS_GROUP";
+pub(crate) const SECRETS_GROUP: &str = "FAIRPOST_SECRETS_GROUP";
 
 /// Whether nobody has access to this file but its owner and the group in [`SECRETS_GROUP`].
 pub fn is_private(file: &Metadata) -> bool {

@@ -53,7 +53,7 @@ pub struct ProposedClusterConfig {
 
 impl ProposedClusterConfig {
     /// Completes the configuration with the commitment to the cluster's key. `agreeing` is the approval threshold.
-    pub fn with(self, commitment: PolynomialCommitment) -> ClusterConfig {
+    pub(crate) fn with(self, commitment: PolynomialCommitment) -> ClusterConfig {
         let Self { members, faults, operators, agreeing, anchors, auditors, parameters } = self;
         ClusterConfig { members, faults, commitment, operators, agreeing, anchors, auditors, parameters }
     }
@@ -143,7 +143,7 @@ impl Proposal {
     }
 
     /// The operator's key with this digest.
-    pub fn operator(&self, key: KeyId) -> Option<&VerifyingKey> {
+    pub(crate) fn operator(&self, key: KeyId) -> Option<&VerifyingKey> {
         self.config.operators.iter().find(|operator| key_id(operator) == key)
     }
 

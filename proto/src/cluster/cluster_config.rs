@@ -417,7 +417,8 @@ impl View {
     }
 
     /// Whether this is an operator's key.
-    pub fn is_operator(&self, key: KeyId) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_operator(&self, key: KeyId) -> bool {
         self.config.operators.iter().any(|operator| cert_chain::key_id(operator) == key)
     }
 

@@ -57,7 +57,7 @@ const APPROVED_TAG: &str = "fairpost/approved-change/v1";
 const MAX_APPROVALS: u64 = 64;
 
 /// The largest change that is accepted, with its approvals.
-pub const MAX_BYTES: usize = cluster_config::MAX_BYTES + 32 * 1024;
+pub(crate) const MAX_BYTES: usize = cluster_config::MAX_BYTES + 32 * 1024;
 
 /// Why a change is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -251,7 +251,7 @@ impl Change {
     }
 
     /// Parses the canonical encoding of a change.
-    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = size_limited_reader(bytes)?;
         let mut map = reader.map()?;
         map.tagged(&mut reader, TAG)?;

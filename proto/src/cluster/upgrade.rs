@@ -230,7 +230,7 @@ impl ApprovedUpgrade {
 }
 
 /// Who may approve an upgrade, and how many must: operators, or members where there are no operators.
-pub fn signers(view: &View) -> (Vec<VerifyingKey>, usize) {
+pub(crate) fn signers(view: &View) -> (Vec<VerifyingKey>, usize) {
     let config = view.constitution();
     if config.operators.is_empty() {
         let members = view.members().iter().map(|member| member.identity);

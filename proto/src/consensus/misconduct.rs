@@ -31,7 +31,7 @@ use crate::encoding::cbor::{self, Reader, Writer};
 use crate::encoding::ids::{ClusterId, ExchangeId, KeyId, Verdict};
 
 /// Key 0 of the file.
-pub const TAG: &str = "fairpost/misconduct/v1";
+pub(crate) const TAG: &str = "fairpost/misconduct/v1";
 
 /// The largest file that is accepted.
 pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;

@@ -91,7 +91,7 @@ pub struct EncryptedFileKey {
 
 impl EncryptedFileKey {
     /// Its length in bytes.
-    pub const SIZE: usize = 48 + 2 * KEY_BYTES;
+    pub(crate) const SIZE: usize = 48 + 2 * KEY_BYTES;
 
     /// Parses a lock: a Boneh-Franklin ciphertext of the curve point U, the masked seed V and the masked file key W.
     ///
@@ -147,7 +147,7 @@ impl fmt::Debug for EncryptedFileKey {
 }
 
 /// Encrypts `file_key` so that it can be decrypted only once the cluster with this key signs `message`.
-pub fn lock<R: RngCore + CryptoRng>(
+pub(crate) fn lock<R: RngCore + CryptoRng>(
     key: &PublicKey,
     message: &Message,
     file_key: &[u8; KEY_BYTES],

@@ -9,8 +9,6 @@
 //! Nodes are named by level and index: the node at level l and index i is the root over the leaves from i·2^l up to,
 //! not including, (i + 1)·2^l. Only such complete nodes are ever stored; they never change as the tree grows.
 //!
-//! A consistency proof from the empty tree is rejected: it would be valid for every tree, and so prove nothing.
-//!
 //! # Relies on
 //!
 //! SHA-256 is collision-resistant. The verifier gets roots and sizes from an independent source: a proof does not
@@ -18,13 +16,12 @@
 //!
 //! # Guarantees
 //!
-//! - A proof is valid only for the leaf, index, size and root that it was made for ([`InclusionProof::verify`],
-//!   [`ConsistencyProof::verify`]; tests `no_proof_with_a_changed_bit_verifies`,
-//!   `no_proof_verifies_for_another_index_or_size`, vectors `merkle/`).
-//! - The length of a path is checked against the sizes before anything is hashed: at most [`MAX_PATH`] hashes, and one
-//!   more between trees (tests `a_path_of_another_length_is_refused`, `sizes_beyond_the_limit_are_refused`).
+//! - A proof is valid only for the leaf, index, size and root that it was made for ([`InclusionProof::verify`]; tests
+//!   `no_proof_with_a_changed_bit_verifies`, `no_proof_verifies_for_another_index_or_size`, vectors `merkle/`).
+//! - The length of a path is checked against the sizes before anything is hashed (tests
+//!   `a_path_of_another_length_is_refused`, `sizes_beyond_the_limit_are_refused`).
 //! - A tree's frontier, its stored nodes, and the list of its leaves all yield the same roots and proofs
-//!   ([`MerkleFrontier`], [`inclusion_from`], [`inclusion`]; test `all_builders_agree`).
+//!   ([`MerkleFrontier`], `inclusion_from`, [`inclusion`]; test `all_builders_agree`).
 
 mod ballot_trees;
 mod proof;
@@ -34,16 +31,13 @@ mod tests;
 
 #[doc(hidden)]
 pub use ballot_trees::BallotTrees;
-pub use proof::{ConsistencyProof, InclusionProof};
+pub use proof::InclusionProof;
 pub use right_edge::MerkleFrontier;
 
 use crate::encoding::ids::Digest;
 
 /// How many leaves a tree may have: 2^63.
 pub const MAX_SIZE: u64 = 1 << 63;
-
-/// How many hashes the path of an inclusion proof may have; more never fit a tree of [`MAX_SIZE`].
-pub const MAX_PATH: usize = 63;
 
 /// Why a proof is invalid or can't be built, or why a frontier is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,20 +58,6 @@ pub enum Error {
         /// The tree's size.
         size: u64,
     },
-    /// The newer tree is the smaller one.
-    #[error("a Merkle tree of {new} leaves can't be an extension of one with {old}")]
-    Shrunk {
-        /// Size of the older tree.
-        old: u64,
-        /// Size of the newer tree.
-        new: u64,
-    },
-    /// The older tree is empty: every tree is consistent with it, so a proof would say nothing.
-    #[error("there is no Merkle consistency proof between an empty tree and one of {new} leaves")]
-    FromEmpty {
-        /// Size of the newer tree.
-        new: u64,
-    },
     /// The path's length does not match the tree sizes.
     #[error("the Merkle proof has {found} hashes, expected {expected}")]
     PathLength {
@@ -86,20 +66,12 @@ pub enum Error {
         /// Its length.
         found: usize,
     },
-    /// The path does not lead to this root: of the tree, or of the newer of two.
+    /// The path does not lead to the tree's root.
     #[error("the Merkle proof yields the root {found}, expected {expected}")]
     Root {
         /// The root that the verifier holds.
         expected: Digest,
         /// The root that the path leads to.
-        found: Digest,
-    },
-    /// The path does not lead to the root of the older tree.
-    #[error("the Merkle consistency proof yields {found} as the older tree's root, expected {expected}")]
-    OldRoot {
-        /// The old root that the verifier holds.
-        expected: Digest,
-        /// The old root that the path leads to.
         found: Digest,
     },
     /// A frontier has one hash for each perfect subtree, that is for each bit set in the size.
@@ -125,12 +97,12 @@ pub enum Error {
 }
 
 /// The hash of a leaf: SHA-256(0x00 ‖ leaf).
-pub fn leaf_hash(leaf: &[u8]) -> Digest {
+pub(crate) fn leaf_hash(leaf: &[u8]) -> Digest {
     Digest::of_parts(&[&[0], leaf])
 }
 
 /// The hash of a node over two others: SHA-256(0x01 ‖ left ‖ right).
-pub fn node_hash(left: &Digest, right: &Digest) -> Digest {
+pub(crate) fn node_hash(left: &Digest, right: &Digest) -> Digest {
     #[cfg(test)]
     tests::NODE_HASHES.set(tests::NODE_HASHES.get() + 1);
     Digest::of_parts(&[&[1], left.as_bytes(), right.as_bytes()])
@@ -181,7 +153,7 @@ pub fn inclusion(leaves: &[Digest], index: u64) -> Result<InclusionProof, Error>
 }
 
 /// The proof that the leaf at `index` is in the tree that a log had at `size` leaves (RFC 9162 §2.1.3.1).
-pub fn inclusion_from(
+pub(crate) fn inclusion_from(
     nodes: &(impl MerkleNodeSource + ?Sized),
     size: u64,
     index: u64,
@@ -206,38 +178,6 @@ pub fn inclusion_from(
     Ok(InclusionProof { tree_size: size, leaf_index: index, path })
 }
 
-/// The proof that the tree of the first `old` leaf hashes grew into the tree of all of them (RFC 9162 §2.1.4.1).
-pub fn consistency(leaves: &[Digest], old: u64) -> Result<ConsistencyProof, Error> {
-    consistency_from(leaves, old, leaves.len() as u64)
-}
-
-/// The proof that a log's tree at `old` leaves grew into its tree at `new` leaves (RFC 9162 §2.1.4.1).
-pub fn consistency_from(
-    nodes: &(impl MerkleNodeSource + ?Sized),
-    old: u64,
-    new: u64,
-) -> Result<ConsistencyProof, Error> {
-    check_sizes(old, new)?;
-    let mut path = Vec::new();
-    let (mut start, mut end) = (0, new);
-    while end != old {
-        let middle = start + left_subtree_size(end - start);
-        if old <= middle {
-            path.push(range_root(nodes, middle, end)?);
-            end = middle;
-        } else {
-            path.push(range_root(nodes, start, middle)?);
-            start = middle;
-        }
-    }
-    // The verifier has the old root, so this subtree is omitted if it is the entire old tree.
-    if start > 0 {
-        path.push(range_root(nodes, start, end)?);
-    }
-    path.reverse();
-    Ok(ConsistencyProof { old_size: old, new_size: new, path })
-}
-
 /// The root over the leaves `start..end`, which must be a non-empty subtree in the sense of RFC 9162.
 fn range_root(nodes: &(impl MerkleNodeSource + ?Sized), start: u64, end: u64) -> Result<Digest, Error> {
     let width = end - start;
@@ -257,15 +197,4 @@ const fn left_subtree_size(width: u64) -> u64 {
 
 const fn check_size(size: u64) -> Result<(), Error> {
     if size > MAX_SIZE { Err(Error::TooLarge { most: MAX_SIZE, found: size }) } else { Ok(()) }
-}
-
-fn check_sizes(old: u64, new: u64) -> Result<(), Error> {
-    check_size(new)?;
-    if old > new {
-        return Err(Error::Shrunk { old, new });
-    }
-    if old == 0 {
-        return Err(Error::FromEmpty { new });
-    }
-    Ok(())
 }

@@ -162,7 +162,7 @@ impl Writer {
     }
 
     /// An integer, as a value or as a map's key.
-    pub fn int(&mut self, value: i64) -> &mut Self {
+    pub(crate) fn int(&mut self, value: i64) -> &mut Self {
         match u64::try_from(value) {
             Ok(value) => self.write_item_header(UNSIGNED, value),
             Err(_) => self.write_item_header(NEGATIVE, value.unsigned_abs() - 1),
@@ -398,12 +398,12 @@ impl<'b> Reader<'b> {
     }
 
     /// Whether the next item is a text string.
-    pub fn at_text(&self) -> bool {
+    pub(crate) fn at_text(&self) -> bool {
         self.peek().is_some_and(|head| head >> 5 == TEXT)
     }
 
     /// Where the next item begins.
-    pub const fn position(&self) -> usize {
+    pub(crate) const fn position(&self) -> usize {
         self.offset
     }
 
@@ -439,7 +439,7 @@ impl Map {
     }
 
     /// Whether no key is left.
-    pub const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.remaining_keys == 0
     }
 

@@ -32,7 +32,7 @@ use crate::proofs::verify;
 /// Key 0 of the file.
 const TAG: &str = "fairpost/posted/v1";
 /// The largest file that is accepted.
-pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
+pub(crate) const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
 
 /// Why a proof of posting is rejected.
 #[derive(Debug, thiserror::Error)]

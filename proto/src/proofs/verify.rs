@@ -292,7 +292,7 @@ pub fn verify_with_mail<R: Read + Seek, W: Write>(
 /// with what the terms commit to. In CMP2 `lock` is decrypted from a party's own copy. Returns the mail's length.
 /// Fails with `Disclosure` if that lock is missing or wrong, and with `Garbage` if the content is not what was signed.
 #[doc(hidden)]
-pub fn open<R: Read + Seek, W: Write>(
+pub(crate) fn open<R: Read + Seek, W: Write>(
     mut container: R,
     terms: &DeliveryTerms,
     sealed_digest: Digest,

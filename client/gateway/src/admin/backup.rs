@@ -104,11 +104,8 @@ async fn open_journal(config: &Config, read_only_database: &Database) -> anyhow:
 }
 
 /// Restores the backup in `directory` into the configured database and files. The database must be empty or missing.
-///
-/// # Errors
-///
-/// When the backup is incomplete, damaged or of a newer version, or the database is not empty.
-pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
+#[cfg(test)]
+pub(crate) async fn restore(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
     Box::pin(restore_after_failure(config, directory, None)).await
 }
 

@@ -42,7 +42,7 @@ const LAST_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A component that listens on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ListeningService {
+pub(crate) enum ListeningService {
     /// Receives customers' mails and bounces from Postfix.
     Submission,
     /// Receives incoming mail from Postfix.
@@ -62,7 +62,7 @@ pub enum ListeningService {
 }
 
 impl ListeningService {
-    pub const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Submission,
         Self::Inbound,
         Self::Connector,
@@ -74,7 +74,7 @@ impl ListeningService {
     ];
 
     /// The key of its port in the configuration.
-    pub const fn key(self) -> &'static str {
+    pub(crate) const fn key(self) -> &'static str {
         match self {
             Self::Submission => "submission.listen",
             Self::Inbound => "submission.inbound_listen",
@@ -88,7 +88,7 @@ impl ListeningService {
     }
 
     /// Its listening address; `None` if it is not configured.
-    pub fn address(self, config: &Config) -> Option<SocketAddr> {
+    pub(crate) fn address(self, config: &Config) -> Option<SocketAddr> {
         match self {
             Self::Submission => Some(config.submission.as_ref()?.listen),
             Self::Inbound => config.submission.as_ref()?.inbound_listen,

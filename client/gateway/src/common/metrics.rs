@@ -19,7 +19,7 @@ pub(crate) const TASK_KINDS: [&str; 8] =
 
 /// What recipients do on their pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RecipientPageEvent {
+pub(crate) enum RecipientPageEvent {
     /// Viewed the landing page.
     Seen,
     Accepted,
@@ -39,43 +39,43 @@ impl RecipientPageEvent {
 }
 
 /// Counts an LMTP reply to Postfix, for one recipient or a whole mail.
-pub fn submission_answered(code: u16) {
+pub(crate) fn submission_answered(code: u16) {
     lmtp_reply_counter(code).increment(1);
 }
 
 /// Records the duration of one attempt at a task. `is_done` is false only if it failed, not if it was rescheduled.
-pub fn task_done(kind: &'static str, duration: Duration, is_done: bool) {
+pub(crate) fn task_done(kind: &'static str, duration: Duration, is_done: bool) {
     histogram!("fairpost_gateway_task_seconds", "task" => kind).record(duration);
     task_failure_counter(kind).increment(u64::from(!is_done));
 }
 
 /// Records the latency of a request to a cluster.
-pub fn cluster_answered(duration: Duration) {
+pub(crate) fn cluster_answered(duration: Duration) {
     histogram!("fairpost_gateway_cluster_seconds").record(duration);
 }
 
 /// Counts a recipient's action on the pickup pages.
-pub fn picked_up(event: RecipientPageEvent) {
+pub(crate) fn picked_up(event: RecipientPageEvent) {
     pickup_counter(event).increment(1);
 }
 
 /// Counts a one-time code that was mailed.
-pub fn code_sent() {
+pub(crate) fn code_sent() {
     one_time_code_counter("sent").increment(1);
 }
 
 /// Counts a wrong one-time code.
-pub fn code_wrong() {
+pub(crate) fn code_wrong() {
     one_time_code_counter("wrong").increment(1);
 }
 
 /// Counts a webhook call, and whether the endpoint accepted it.
-pub fn webhook_called(is_success: bool) {
+pub(crate) fn webhook_called(is_success: bool) {
     webhook_counter(is_success).increment(1);
 }
 
 /// Records the duration of a submission to Postfix, and whether Postfix accepted the mail.
-pub fn relayed(duration: Duration, is_success: bool) {
+pub(crate) fn relayed(duration: Duration, is_success: bool) {
     histogram!("fairpost_gateway_relay_seconds").record(duration);
     relay_counter(is_success).increment(1);
 }
@@ -86,7 +86,7 @@ pub(crate) fn record_relay_pace(interval: Duration, throttled_customers: usize) 
 }
 
 /// Postfix has refused the gateway itself, as opposed to one mail.
-pub fn relay_refused() {
+pub(crate) fn relay_refused() {
     counter!("fairpost_gateway_relay_refusals_total").increment(1);
 }
 
@@ -100,18 +100,18 @@ pub(crate) fn set_scanner_failing(is_failing: bool) {
 }
 
 /// Counts a bounced mail with a one-time code.
-pub fn code_bounced() {
+pub(crate) fn code_bounced() {
     one_time_code_counter("bounced").increment(1);
 }
 
 /// Counts an attempt to seal a delivery certificate.
-pub fn sealed(is_sealed: bool) {
+pub(crate) fn sealed(is_sealed: bool) {
     seal_counter(is_sealed).increment(1);
     gauge!("fairpost_gateway_seal_failing").set(u8::from(!is_sealed));
 }
 
 /// The SMS service, an OpenID provider or a confirming provider was called, and answered or failed.
-pub fn factor_service_called(service: &'static str, is_answered: bool) {
+pub(crate) fn factor_service_called(service: &'static str, is_answered: bool) {
     second_factor_call_counter(service, is_answered).increment(1);
 }
 

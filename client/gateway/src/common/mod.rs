@@ -6,5 +6,5 @@ pub(crate) mod concurrently;
 pub mod i18n;
 pub(crate) mod idn;
 pub(crate) mod loopback_and_user;
-pub mod metrics;
+pub(crate) mod metrics;
 pub(crate) mod network;

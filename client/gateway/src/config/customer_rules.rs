@@ -23,7 +23,7 @@ impl TryFrom<Vec<String>> for AddressSet {
 }
 
 impl AddressSet {
-    pub fn contains(&self, address: &Address) -> bool {
+    pub(crate) fn contains(&self, address: &Address) -> bool {
         self.0.contains(&address.as_str().to_ascii_lowercase())
     }
 
@@ -36,7 +36,7 @@ impl AddressSet {
 
 impl Config {
     /// Whether the domain of this customer's address lets it send.
-    pub fn may_send(&self, user: &Address) -> bool {
+    pub(crate) fn may_send(&self, user: &Address) -> bool {
         self.setting(user, |profile| profile.senders.as_ref()).is_none_or(|senders| senders.contains(user))
     }
 

@@ -27,7 +27,7 @@ impl CustomerDomains {
         self.index.contains(&domain.to_ascii_lowercase())
     }
 
-    pub fn push(&mut self, domain: String) {
+    pub(crate) fn push(&mut self, domain: String) {
         self.index.insert(domain.to_ascii_lowercase());
         self.list.push(domain);
     }

@@ -38,12 +38,13 @@ pub use services::{
 use sources::ConfigFile;
 pub use sources::Sources;
 pub use toml_sections::{
-    Api, Cluster, Connector, KeyDirectoryConfig, MAX_ATTACHED_BYTES, MAX_BYTES, NotificationMailLimits,
-    PickupPagesConfig, RecipientKeySources, Relay, RelayTls, Submission,
+    Api, Cluster, Connector, KeyDirectoryConfig, NotificationMailLimits, PickupPagesConfig,
+    RecipientKeySources, Submission,
 };
+pub(crate) use toml_sections::{MAX_ATTACHED_BYTES, MAX_BYTES, Relay, RelayTls};
 
 /// The prefix of environment variables that override the configuration.
-pub const ENVIRONMENT: &str = "FAIRPOST_GATEWAY_";
+pub(crate) const ENVIRONMENT: &str = "FAIRPOST_GATEWAY_";
 /// Variables with that prefix that stand for flags.
 const FLAG_VARIABLES: &[&str] = &["config", "log", "log_format"];
 
@@ -261,18 +262,12 @@ impl Config {
     }
 
     /// A setting for this sender's mails: that of the sender's domain, or else the provider's.
-    pub fn setting<'c, T>(
+    pub(crate) fn setting<'c, T>(
         &'c self,
         sender: &fairpost::Address,
         get: impl Fn(&'c BrandingAndMailDefaults) -> Option<T>,
     ) -> Option<T> {
         self.domains.get(domain(sender)).and_then(&get).or_else(|| get(&self.provider))
-    }
-
-    /// The provider's and all domains' settings, each with the name of its table.
-    pub fn profiles(&self) -> impl Iterator<Item = (String, &BrandingAndMailDefaults)> {
-        let domains = self.domains.iter().map(|(name, profile)| (format!("domains.{name:?}"), profile));
-        std::iter::once(("provider".to_owned(), &self.provider)).chain(domains)
     }
 
     /// The first problem that `check` finds in the provider's or a domain's settings.
@@ -289,7 +284,7 @@ impl Config {
     }
 
     /// The public URL of the pickup pages, without a trailing slash.
-    pub fn pickup_url(&self) -> Option<&str> {
+    pub(crate) fn pickup_url(&self) -> Option<&str> {
         let url = self.relay.pickup_url.as_ref().or(self.pickup.as_ref().map(|pickup| &pickup.url))?;
         Some(url.trim_end_matches('/'))
     }
@@ -305,12 +300,12 @@ impl Config {
     }
 
     /// The public URL of the verification page.
-    pub fn verification_page(&self) -> Option<String> {
+    pub(crate) fn verification_page(&self) -> Option<String> {
         self.pickup_url().map(|url| format!("{url}/verify"))
     }
 
     /// Whether Postfix has a re-injection port that does not sign mail. It is optional without incoming mail.
-    pub fn has_unsigned_relay(&self) -> bool {
+    pub(crate) fn has_unsigned_relay(&self) -> bool {
         self.submission.as_ref().is_some_and(|submission| submission.inbound_listen.is_some())
             || self.relay.inbound_address != Relay::default().inbound_address
     }

@@ -101,22 +101,22 @@ const fn default_session_hours() -> u32 {
 
 impl Config {
     /// The public URL of the portal, without a trailing slash.
-    pub fn portal_url(&self) -> Option<&str> {
+    pub(crate) fn portal_url(&self) -> Option<&str> {
         Some(self.portal.as_ref()?.url.trim_end_matches('/'))
     }
 
     /// The portal's URL, if this sender can sign in there.
-    pub fn portal_url_for(&self, sender: &Address) -> Option<&str> {
+    pub(crate) fn portal_url_for(&self, sender: &Address) -> Option<&str> {
         self.portal_domain(domain(sender)).and(self.portal_url())
     }
 
     /// The URL of a mail's page in the portal, if its sender can sign in there. It has the exchange's id, because
     /// people forward links, and the mail's own id is the secret in its return path.
-    pub fn portal_mail_url(&self, mail: &Mail) -> Option<String> {
+    pub(crate) fn portal_mail_url(&self, mail: &Mail) -> Option<String> {
         Some(format!("{}/mails/{}", self.portal_url_for(&mail.sender)?, mail.exchange))
     }
 
-    pub fn portal_domain(&self, domain: &str) -> Option<&PortalDomain> {
+    pub(crate) fn portal_domain(&self, domain: &str) -> Option<&PortalDomain> {
         self.portal.as_ref()?.domains.get(&domain.to_ascii_lowercase())
     }
 
@@ -127,7 +127,7 @@ impl Config {
     }
 
     /// The addresses whose mails this user may send and see: her own, and then her shared mailboxes.
-    pub fn mailboxes_of(&self, user: &Address) -> Vec<Address> {
+    pub(crate) fn mailboxes_of(&self, user: &Address) -> Vec<Address> {
         let is_user = |member: &String| address::read(member).is_ok_and(|member| is_same(&member, user));
         let domains = self.portal.iter().flat_map(|portal| {
             let names = portal.index().shared_mailbox_domains.get(&user.as_str().to_ascii_lowercase());
@@ -141,7 +141,7 @@ impl Config {
             .collect()
     }
 
-    pub fn may_use_mailbox(&self, user: &Address, mailbox: &Address) -> bool {
+    pub(crate) fn may_use_mailbox(&self, user: &Address, mailbox: &Address) -> bool {
         self.mailboxes_of(user).iter().any(|allowed_mailbox| is_same(allowed_mailbox, mailbox))
     }
 

@@ -58,10 +58,10 @@ pub struct Submission {
 }
 
 /// The default size limit for a mail.
-pub const MAX_BYTES: u64 = 18_000_000;
+pub(crate) const MAX_BYTES: u64 = 18_000_000;
 
 /// The largest sealed mail or opening that is attached to a mail, if it can be downloaded instead.
-pub const MAX_ATTACHED_BYTES: u64 = MAX_BYTES + 100_000;
+pub(crate) const MAX_ATTACHED_BYTES: u64 = MAX_BYTES + 100_000;
 
 const fn default_max_bytes() -> u64 {
     MAX_BYTES

@@ -30,7 +30,7 @@ pub struct Brands {
 }
 
 /// How one customer domain's mails look.
-pub struct Brand {
+pub(crate) struct Brand {
     pub(crate) provider: Organization,
     /// None if the domain has no name of its own.
     pub(crate) customer: Option<Organization>,
@@ -55,7 +55,7 @@ impl Brands {
     /// # Errors
     ///
     /// Names the key that is wrong.
-    pub fn open(config: &Config) -> anyhow::Result<Self> {
+    pub(crate) fn open(config: &Config) -> anyhow::Result<Self> {
         let default = Brand {
             provider: Organization { name: config.domain.clone(), logo: None },
             customer: None,

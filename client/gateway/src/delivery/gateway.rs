@@ -162,12 +162,12 @@ impl Gateway {
     }
 
     /// Starts a graceful shutdown: all parts finish their current work and stop.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.is_stopping.send_replace(true);
     }
 
     /// A future that completes when the shutdown starts.
-    pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut is_stopping = self.is_stopping.subscribe();
         async move {
             // An error means that the gateway was dropped, which counts as a shutdown.

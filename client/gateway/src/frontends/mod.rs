@@ -4,9 +4,9 @@
 
 pub mod api;
 mod http_transfer;
-pub mod lmtp;
-pub mod monitor;
+pub(crate) mod lmtp;
+pub(crate) mod monitor;
 mod pages;
-pub mod pickup_pages;
-pub mod portal;
-pub mod well_known;
+pub(crate) mod pickup_pages;
+pub(crate) mod portal;
+pub(crate) mod well_known;

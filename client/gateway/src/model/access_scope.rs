@@ -25,7 +25,7 @@ impl AddressOrDomain {
     }
 
     /// Whether this sender is in scope.
-    pub fn owns(&self, sender: &Address) -> bool {
+    pub(crate) fn owns(&self, sender: &Address) -> bool {
         match self {
             Self::Address(address) => is_same(address, sender),
             Self::Domain(name) => name == domain(sender),

@@ -8,7 +8,7 @@ use super::TimelineEventKind;
 /// What kept a recipient from answering, or from reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Obstacle {
+pub(crate) enum Obstacle {
     /// The mail with the one-time code.
     Code,
     Sms,
@@ -44,7 +44,7 @@ pub enum Obstacle {
 /// An event during a mail's delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum DeliveryReport {
+pub(crate) enum DeliveryReport {
     /// A mail server is still trying to deliver the invitation, and gives this reason.
     Delayed(String),
     /// A mail server gave up for this reason, after the mail had reached a final stage.
@@ -87,7 +87,7 @@ pub enum DeliveryReport {
 
 impl DeliveryReport {
     /// Its name in the database.
-    pub fn kind(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Delayed(_) => "delayed",
             Self::FailedLate(_) => "failed_late",
@@ -101,7 +101,7 @@ impl DeliveryReport {
     }
 
     /// Its kind and detail in the timeline.
-    pub fn timeline_entry(&self) -> (TimelineEventKind, String) {
+    pub(crate) fn timeline_entry(&self) -> (TimelineEventKind, String) {
         use TimelineEventKind as Kind;
         let (kind, detail): (Kind, &str) = match self {
             Self::Delayed(reason) => (Kind::Delayed, reason),
@@ -154,7 +154,7 @@ impl DeliveryReport {
 
     /// An id that all duplicates share. `occasion` distinguishes reports of one kind, as does the failed address behind
     /// an alias (`BranchFailed`).
-    pub fn id(&self, occasion: Option<&[u8]>) -> String {
+    pub(crate) fn id(&self, occasion: Option<&[u8]>) -> String {
         let mut hash = Sha256::new().chain_update(self.kind());
         if let Self::BranchFailed { address, .. } = self {
             hash.update(address.to_lowercase());

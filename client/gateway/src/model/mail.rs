@@ -28,7 +28,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    pub const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Sealed,
         Self::Sent,
         Self::Accepted,
@@ -52,12 +52,12 @@ impl Stage {
     }
 
     /// The inverse of `name`.
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|stage| stage.name() == name)
     }
 
     /// Whether this stage is final.
-    pub const fn is_end(self) -> bool {
+    pub(crate) const fn is_end(self) -> bool {
         !matches!(self, Self::Sealed | Self::Sent)
     }
 }
@@ -104,7 +104,7 @@ pub struct Mail {
 
 impl Mail {
     /// The sender, unless her account has been closed: her domain's settings and users may then be a new owner's.
-    pub fn customer(&self) -> Option<&Address> {
+    pub(crate) fn customer(&self) -> Option<&Address> {
         (!self.options.is_account_closed).then_some(&self.sender)
     }
 
@@ -114,42 +114,42 @@ impl Mail {
     }
 
     /// The name of the file with its sealed part.
-    pub fn sealed_file(&self) -> String {
+    pub(crate) fn sealed_file(&self) -> String {
         sealed_file(&self.exchange)
     }
 
     /// The name of the file with its proof, once there is one.
-    pub fn proof_file(&self) -> String {
+    pub(crate) fn proof_file(&self) -> String {
         proof_file(&self.exchange)
     }
 
     /// The name of the file with its delivery certificate, once there is one.
-    pub fn certificate_file(&self) -> String {
+    pub(crate) fn certificate_file(&self) -> String {
         certificate_file(&self.exchange)
     }
 
     /// The name of the file with its sealed header, which earlier versions stored in a bucket while the mail was open.
-    pub fn header_file(&self) -> String {
+    pub(crate) fn header_file(&self) -> String {
         format!("headers/{}", self.exchange)
     }
 
     /// The name of the file with its opening: the mail, and the salt of its commitment.
-    pub fn opening_file(&self) -> String {
+    pub(crate) fn opening_file(&self) -> String {
         opening_file(&self.exchange)
     }
 
     /// The name of the file with its delivery certificate without the mail's content, which is created on demand.
-    pub fn evidence_file(&self) -> String {
+    pub(crate) fn evidence_file(&self) -> String {
         evidence_file(&self.exchange)
     }
 
     /// The names of the files that are deleted when it is archived.
-    pub fn content_files(&self) -> [String; 4] {
+    pub(crate) fn content_files(&self) -> [String; 4] {
         [self.sealed_file(), self.certificate_file(), self.header_file(), self.opening_file()]
     }
 
     /// The names of all files that it can have.
-    pub fn files(&self) -> Vec<String> {
+    pub(crate) fn files(&self) -> Vec<String> {
         self.content_files().into_iter().chain([self.proof_file(), self.evidence_file()]).collect()
     }
 }
@@ -166,7 +166,7 @@ pub(crate) fn sender_label(sender: &Address, options: &MailOptions) -> String {
 }
 
 /// The name of the file with an exchange's opening.
-pub fn opening_file(exchange: &str) -> String {
+pub(crate) fn opening_file(exchange: &str) -> String {
     format!("openings/{exchange}")
 }
 
@@ -189,7 +189,7 @@ pub(crate) fn evidence_file(exchange: &str) -> String {
 
 /// A sealed mail whose recipient opens it on this gateway's pickup pages. The store calls it a *delivery*.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MailForPickup {
+pub(crate) struct MailForPickup {
     /// The secret part of the link: 32 hexadecimal digits. Anyone who knows it can see sender and recipient, and
     /// request a one-time code.
     pub link: String,
@@ -227,12 +227,12 @@ impl MailForPickup {
     }
 
     /// The name of the file with the recipient's delivery certificate, for a mail from another provider.
-    pub fn certificate_file(&self) -> String {
+    pub(crate) fn certificate_file(&self) -> String {
         certificate_file(&self.exchange)
     }
 
     /// The name of the file with its sealed part.
-    pub fn sealed_file(&self) -> String {
+    pub(crate) fn sealed_file(&self) -> String {
         sealed_file(&self.exchange)
     }
 }

@@ -14,7 +14,7 @@ use subtle::ConstantTimeEq as _;
 use super::spelling::normalize_spelling;
 
 /// The maximum number of scheduled reminders per mail.
-pub const MAX_REMINDERS: usize = 5;
+pub(crate) const MAX_REMINDERS: usize = 5;
 
 /// A mail's options. They are stored as encrypted JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -156,7 +156,7 @@ pub enum ContentWarning {
 
 impl ContentWarning {
     /// The id of the text for the sender.
-    pub const fn text_id(self) -> &'static str {
+    pub(crate) const fn text_id(self) -> &'static str {
         match self {
             Self::LinkedFile => "notify-linked-file",
             Self::EncryptedContent => "notify-encrypted-content",
@@ -191,7 +191,7 @@ pub enum SecondFactor {
 
 impl SecondFactor {
     /// Its name in the API and in the timeline.
-    pub const fn name(&self) -> &'static str {
+    pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Passphrase { .. } => "passphrase",
             Self::Sms { .. } => "sms",
@@ -238,7 +238,7 @@ pub struct DelayAfterSubmission {
 impl DelayAfterSubmission {
     const UNITS: [(char, u32); 3] = [('d', 1440), ('h', 60), ('m', 1)];
 
-    pub const fn span(self) -> Span {
+    pub(crate) const fn span(self) -> Span {
         Span::from_seconds(self.minutes as u64 * 60)
     }
 }

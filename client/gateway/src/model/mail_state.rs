@@ -16,7 +16,7 @@ pub(crate) const IS_UNDECIDABLE: &str = "undecidable IS NOT NULL AND decided IS 
 
 impl Mail {
     /// Since when the cluster can no longer decide the mail. `None` if it is open, or has a verdict after all.
-    pub fn undecidable_since(&self) -> Option<Timestamp> {
+    pub(crate) fn undecidable_since(&self) -> Option<Timestamp> {
         self.undecidable.filter(|_| !self.stage.is_end())
     }
 
@@ -27,7 +27,7 @@ impl Mail {
     }
 
     /// Whether a verdict is still to be expected.
-    pub const fn is_open(&self) -> bool {
+    pub(crate) const fn is_open(&self) -> bool {
         !self.stage.is_end() && self.undecidable.is_none()
     }
 

@@ -27,14 +27,15 @@ use sha2::{Digest as _, Sha256};
 
 pub use access_scope::{AddressOrDomain, ApiKey, KeyPurpose};
 pub(crate) use address_list::read_address_list;
-pub use delivery_report::{DeliveryReport, Obstacle};
+pub(crate) use delivery_report::{DeliveryReport, Obstacle};
 pub(crate) use json::{Event, EventTopic, MailObject};
 pub(crate) use mail::sender_label;
 pub(crate) use mail::{MAX_CONCURRENT_MAIL_BYTES, certificate_file, evidence_file, proof_file};
-pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
+pub use mail::{Mail, Stage, sealed_file};
+pub(crate) use mail::{MailForPickup, opening_file};
+pub(crate) use mail_options::MAX_REMINDERS;
 pub use mail_options::{
-    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OptionDigests, SecondFactor,
-    WaivedAuthFactor,
+    ContentWarning, DelayAfterSubmission, MailOptions, OptionDigests, SecondFactor, WaivedAuthFactor,
 };
 pub(crate) use mail_options::{Repetition, is_same_passphrase};
 pub use mailing::MailingPlace;
@@ -45,21 +46,23 @@ pub(crate) use outgoing::Purpose;
 pub use received::ReceivedTopic;
 pub(crate) use received::{PROGRAM_LOGIN, ReceivedEvent, ReceivedMail, ReceivedObject, ReceivedStage};
 pub(crate) use sanitize::{spreadsheet_cell, without_secrets};
-pub use task::{Task, TaskOutcome};
-pub use timeline::{TimelineEntry, TimelineEventKind};
+pub use task::Task;
+pub(crate) use task::TaskOutcome;
+pub(crate) use timeline::TimelineEntry;
+pub use timeline::TimelineEventKind;
 
 /// The part after the `@`.
-pub fn domain(address: &Address) -> &str {
+pub(crate) fn domain(address: &Address) -> &str {
     address.as_str().rsplit_once('@').map_or("", |(_, domain)| domain)
 }
 
 /// Whether two addresses are equal, ignoring ASCII case.
-pub fn is_same(one: &Address, other: &Address) -> bool {
+pub(crate) fn is_same(one: &Address, other: &Address) -> bool {
     one.as_str().eq_ignore_ascii_case(other.as_str())
 }
 
 /// The SHA-256 of an address in lower case, by which customers and their cards are looked up.
-pub fn address_hash(address: &Address) -> String {
+pub(crate) fn address_hash(address: &Address) -> String {
     hex::encode(Sha256::digest(address.as_str().to_ascii_lowercase()))
 }
 

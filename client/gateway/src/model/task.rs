@@ -111,7 +111,7 @@ impl Task {
     }
 
     /// Its name in the database. `occasion` and `watcher` distinguish tasks of one kind for the same mail or mailing.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let (family, suffix) = match self {
             Self::Deliver { .. } => (family::DELIVER, String::new()),
             Self::Retry { attempt, .. } => (family::RETRY, format!(":{attempt}")),
@@ -142,7 +142,7 @@ impl Task {
     }
 
     /// Parses a task's name; `None` if it is unknown, as when another version wrote it.
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         let mut words = name.split(':');
         let (kind, mail) = (words.next()?, words.next()?.to_owned());
         let detail = words.next();
@@ -241,7 +241,7 @@ impl Task {
 
 /// The result of running a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TaskOutcome {
+pub(crate) enum TaskOutcome {
     Done,
     /// The task is done, and its mail has reached this stage. Separate tasks notify the sender and call the webhooks.
     Reached {

@@ -4,7 +4,7 @@ use fairpost::Timestamp;
 
 /// One entry in a mail's timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TimelineEntry {
+pub(crate) struct TimelineEntry {
     pub at: Timestamp,
     /// The kind of event.
     pub step: TimelineEventKind,
@@ -14,7 +14,7 @@ pub struct TimelineEntry {
 
 impl TimelineEntry {
     /// The detail, unless it is only the gateway's own bookkeeping.
-    pub fn public_detail(&self) -> Option<&str> {
+    pub(crate) fn public_detail(&self) -> Option<&str> {
         let is_internal = matches!(self.step, TimelineEventKind::Reminded | TimelineEventKind::Authenticated);
         Some(self.detail.as_str()).filter(|detail| !is_internal && !detail.is_empty())
     }
@@ -108,7 +108,7 @@ pub enum TimelineEventKind {
 }
 
 impl TimelineEventKind {
-    pub const ALL: [Self; 41] = [
+    pub(crate) const ALL: [Self; 41] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
@@ -205,12 +205,12 @@ impl TimelineEventKind {
     }
 
     /// The id of its label.
-    pub fn text_id(self) -> String {
+    pub(crate) fn text_id(self) -> String {
         format!("timeline-{}", self.name().replace('_', "-"))
     }
 
     /// Whether the sender may have to act.
-    pub const fn is_problem(self) -> bool {
+    pub(crate) const fn is_problem(self) -> bool {
         !matches!(
             self,
             Self::Invited

@@ -117,7 +117,7 @@ impl ClusterPool {
     /// # Errors
     ///
     /// When a trust file can't be read, or two clusters have one name.
-    pub fn open(settings: &[Settings], data_directory: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn open(settings: &[Settings], data_directory: &Path) -> anyhow::Result<Self> {
         let mut names = HashSet::new();
         let clusters = settings.iter().map(|Settings { name, trust, weight, .. }| {
             ensure!(names.insert(name), "two clusters are called {name:?}: give each a unique name");
@@ -168,7 +168,7 @@ impl ClusterPool {
     }
 
     /// Fetches each cluster's latest trust file once a day, and saves it in `data_directory`.
-    pub async fn follow(&self, data_directory: &Path) -> Infallible {
+    pub(crate) async fn follow(&self, data_directory: &Path) -> Infallible {
         loop {
             for Cluster { name, client, .. } in self.iter() {
                 let latest_trust = client.latest_trust().await;
@@ -182,7 +182,7 @@ impl ClusterPool {
 
     /// Whether any cluster has revoked this identity's certificate; `None` if that is unknown. Submission needs no
     /// quorum, so a cluster that does not answer at once is not waited for.
-    pub async fn is_revoked(&self, identity: &Identity) -> Option<bool> {
+    pub(crate) async fn is_revoked(&self, identity: &Identity) -> Option<bool> {
         let responses = join_all(self.iter().map(|cluster| cluster.is_revoked(identity))).await;
         if responses.contains(&Some(true)) {
             Some(true)
@@ -213,7 +213,7 @@ impl ClusterPool {
     /// # Errors
     ///
     /// When no cluster has a weight.
-    pub fn choose(&self) -> anyhow::Result<&Cluster> {
+    pub(crate) fn choose(&self) -> anyhow::Result<&Cluster> {
         let total_weight: u64 = self.weighted_clusters.iter().map(|(_, weight)| u64::from(*weight)).sum();
         ensure!(total_weight > 0, "no cluster accepts new mails: give one in [[clusters]] a weight above 0");
         self.at_weight_offset(rand::thread_rng().gen_range(0..total_weight))
@@ -221,7 +221,7 @@ impl ClusterPool {
     }
 
     /// The longest deadline, in days, that every cluster allows.
-    pub fn max_days(&self) -> u32 {
+    pub(crate) fn max_days(&self) -> u32 {
         let max_lifetime = self.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime);
         max_lifetime
             .min()
@@ -244,7 +244,7 @@ impl ClusterPool {
     /// # Errors
     ///
     /// When the configuration does not name it any more.
-    pub fn get(&self, name: &str) -> anyhow::Result<&Cluster> {
+    pub(crate) fn get(&self, name: &str) -> anyhow::Result<&Cluster> {
         let cluster = self.iter().find(|cluster| cluster.name == name);
         cluster.with_context(|| {
             format!(

@@ -72,7 +72,7 @@ impl Confirmer {
     /// # Errors
     ///
     /// Names the key that is wrong.
-    pub fn open(settings: &ConfirmerConfig) -> anyhow::Result<Self> {
+    pub(crate) fn open(settings: &ConfirmerConfig) -> anyhow::Result<Self> {
         let url = Url::parse(&format!("{}{PATH}", settings.url.trim_end_matches('/'))).ok();
         let fingerprints = settings.fingerprints.iter().map(|text| confirmation::parse_fingerprint(text));
         Ok(Self {

@@ -127,7 +127,7 @@ impl OpenIdProvider {
     /// # Errors
     ///
     /// Names the key that is wrong.
-    pub fn open(settings: &config::Oidc) -> anyhow::Result<Self> {
+    pub(crate) fn open(settings: &config::Oidc) -> anyhow::Result<Self> {
         Self::with_client(settings, Self::client()?)
     }
 

@@ -25,7 +25,7 @@ impl PdfSealer {
     /// # Errors
     ///
     /// Names the key that is wrong.
-    pub fn open(settings: &config::PdfSigningConfig) -> anyhow::Result<Self> {
+    pub(crate) fn open(settings: &config::PdfSigningConfig) -> anyhow::Result<Self> {
         let key = match (&settings.key, &settings.pkcs11) {
             (Some(path), None) => {
                 let file = secret_file::read_bytes(path).context("key")?;

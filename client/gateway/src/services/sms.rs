@@ -41,7 +41,7 @@ impl SmsService {
     /// # Errors
     ///
     /// Names the key that is wrong.
-    pub fn open(settings: &config::Sms) -> anyhow::Result<Self> {
+    pub(crate) fn open(settings: &config::Sms) -> anyhow::Result<Self> {
         let url = Url::parse(&settings.url).ok().filter(|url| matches!(url.scheme(), "https" | "http"));
         Ok(Self {
             client: network::http_client().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?,

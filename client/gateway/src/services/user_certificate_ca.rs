@@ -14,7 +14,9 @@ use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::View;
 
 use crate::config::Config;
-pub use directory::{HsmToken, create, create_for, read_operator_id};
+#[cfg(test)]
+pub(crate) use directory::create;
+pub use directory::{HsmToken, create_for, read_operator_id};
 pub(crate) use directory::{certificates, copy, hsm_key, issue, probe};
 
 /// Longer than any certificate is valid. A request for this many days fails with the CA's own expiry date.
@@ -22,7 +24,7 @@ const TOO_MANY_DAYS: u32 = 400 * 365;
 
 /// Whom a CA certifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CertifiedUserGroup {
+pub(crate) enum CertifiedUserGroup {
     Customers,
     /// Anybody who picks up a mail here.
     Recipients,
@@ -30,7 +32,7 @@ pub enum CertifiedUserGroup {
 
 impl CertifiedUserGroup {
     /// One word for it, in metrics and messages.
-    pub const fn word(self) -> &'static str {
+    pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Customers => "customers",
             Self::Recipients => "recipients",
@@ -38,7 +40,7 @@ impl CertifiedUserGroup {
     }
 
     /// The key of its directory in the configuration.
-    pub const fn key(self) -> &'static str {
+    pub(crate) const fn key(self) -> &'static str {
         match self {
             Self::Customers => "authority",
             Self::Recipients => "pickup.authority",
@@ -47,7 +49,7 @@ impl CertifiedUserGroup {
 }
 
 /// The CAs that the configuration names, with their directories.
-pub fn all(config: &Config) -> impl Iterator<Item = (CertifiedUserGroup, &Path)> {
+pub(crate) fn all(config: &Config) -> impl Iterator<Item = (CertifiedUserGroup, &Path)> {
     let recipients =
         config.pickup.as_ref().map(|pickup| (CertifiedUserGroup::Recipients, pickup.authority.as_path()));
     std::iter::once((CertifiedUserGroup::Customers, config.authority.as_path())).chain(recipients)
@@ -69,7 +71,7 @@ pub fn operator_ids(config: &Config) -> BTreeSet<OperatorId> {
 /// # Errors
 ///
 /// When its files can't be read, or do not match.
-pub fn end(config: &Config, directory: &Path, now: Timestamp) -> anyhow::Result<Timestamp> {
+pub(crate) fn end(config: &Config, directory: &Path, now: Timestamp) -> anyhow::Result<Timestamp> {
     let identity =
         throwaway_identity(config.customers.first().context("`customers` in the configuration is empty")?)?;
     match issue(directory, &identity, Role::User, TOO_MANY_DAYS, now) {
@@ -90,7 +92,12 @@ pub(crate) fn expect_usable(directory: &Path) -> anyhow::Result<Instant> {
 /// # Errors
 ///
 /// When the CA can't certify anybody now, or the cluster would not trust it.
-pub fn is_believed(domain: &str, directory: &Path, cluster: &Trust, now: Timestamp) -> anyhow::Result<()> {
+pub(crate) fn is_believed(
+    domain: &str,
+    directory: &Path,
+    cluster: &Trust,
+    now: Timestamp,
+) -> anyhow::Result<()> {
     let mut identity = throwaway_identity(domain)?;
     let certificate = issue(directory, &identity, Role::User, 1, now)?;
     identity.install(&certificate, now)?;

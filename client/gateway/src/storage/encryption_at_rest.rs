@@ -71,7 +71,7 @@ impl StorageCipher {
     /// # Errors
     ///
     /// When the system's random number generator fails.
-    pub fn encrypt(&self, secret: &[u8]) -> anyhow::Result<Vec<u8>> {
+    pub(crate) fn encrypt(&self, secret: &[u8]) -> anyhow::Result<Vec<u8>> {
         let mut encrypted = Vec::with_capacity(secret.len() + 1024);
         let mut writer = self.encrypt_stream(&mut encrypted)?;
         writer.write_all(secret)?;
@@ -100,7 +100,7 @@ impl StorageCipher {
     /// # Errors
     ///
     /// When it was encrypted for another key, or was modified.
-    pub fn decrypt(&self, encrypted: &[u8]) -> anyhow::Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn decrypt(&self, encrypted: &[u8]) -> anyhow::Result<Zeroizing<Vec<u8>>> {
         let mut reader = self.decrypt_stream(encrypted)?;
         // Allocate once: a reallocation would leave a copy of the secret in freed memory.
         let mut secret = Zeroizing::new(Vec::with_capacity(encrypted.len()));

@@ -33,7 +33,7 @@ const MAX_COMPONENT_BYTES: usize = 200;
 
 /// File storage: a local directory or an S3 bucket. A clone is cheap.
 #[derive(Clone, Debug)]
-pub struct Files(Arc<Backend>);
+pub(crate) struct Files(Arc<Backend>);
 
 #[derive(Debug)]
 enum Backend {
@@ -51,7 +51,7 @@ impl Files {
     /// # Errors
     ///
     /// When it can't be reached or written.
-    pub async fn open(location: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn open(location: &str) -> anyhow::Result<Self> {
         if location.starts_with("s3:") {
             let bucket = Bucket::open(location, CredentialSource::from_environment()?).await?;
             return Ok(Self(Arc::new(Backend::Bucket(Box::new(bucket)))));
@@ -94,7 +94,7 @@ impl Files {
     /// # Errors
     ///
     /// When it can't be written.
-    pub async fn put(&self, name: &str, content: impl Into<SpooledBuffer>) -> anyhow::Result<()> {
+    pub(crate) async fn put(&self, name: &str, content: impl Into<SpooledBuffer>) -> anyhow::Result<()> {
         check_name(name)?;
         let content = content.into();
         let result = match &*self.0 {
@@ -111,11 +111,8 @@ impl Files {
     }
 
     /// Returns a temporary copy of the file, positioned at its start; `None` if it does not exist.
-    ///
-    /// # Errors
-    ///
-    /// When it can't be read.
-    pub async fn get(&self, name: &str) -> anyhow::Result<Option<Spool>> {
+    #[cfg(test)]
+    pub(crate) async fn get(&self, name: &str) -> anyhow::Result<Option<Spool>> {
         let Some(content) = self.read(name).await? else { return Ok(None) };
         Ok(Some(spawn_blocking(move || content.into_spool()).await??))
     }
@@ -126,7 +123,7 @@ impl Files {
     /// # Errors
     ///
     /// When it can't be read.
-    pub async fn read(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
+    pub(crate) async fn read(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         check_name(name)?;
         let result = match &*self.0 {
             Backend::Directory(directory) => {
@@ -173,7 +170,7 @@ impl Files {
     }
 
     /// Whether the files are remote, so that reading the start of one can cost as much as reading all of it.
-    pub fn are_far(&self) -> bool {
+    pub(crate) fn are_far(&self) -> bool {
         matches!(*self.0, Backend::Bucket(_))
     }
 
@@ -182,7 +179,7 @@ impl Files {
     /// # Errors
     ///
     /// When it can't be removed.
-    pub async fn remove(&self, name: &str) -> anyhow::Result<()> {
+    pub(crate) async fn remove(&self, name: &str) -> anyhow::Result<()> {
         check_name(name)?;
         let result = match &*self.0 {
             Backend::Directory(directory) => {

@@ -100,7 +100,7 @@ fn is_invisible_or_bidi(letter: char) -> bool {
 }
 
 /// The media type to serve a file with: the declared one, unless it is malformed or a browser could execute it.
-pub fn media_type(declared: &str) -> &str {
+pub(crate) fn media_type(declared: &str) -> &str {
     let is_token = |part: &str| {
         !part.is_empty()
             && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))

@@ -30,10 +30,6 @@ impl TempFileRange {
         self.range.end - self.range.start
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.range.is_empty()
-    }
-
     /// A range relative to its start, clamped to its end.
     pub fn slice(&self, range: Range<u64>) -> Self {
         let end = self.range.start.saturating_add(range.end).min(self.range.end);

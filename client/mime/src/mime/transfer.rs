@@ -127,7 +127,7 @@ impl DecodingIndex {
     /// In decoded bytes.
     const RESUME_POINT_SPACING: u64 = 1 << 20;
 
-    pub fn read(input: impl Read, encoding: Encoding) -> io::Result<Self> {
+    pub(crate) fn read(input: impl Read, encoding: Encoding) -> io::Result<Self> {
         let mut decoder = TransferDecoder::new(input.take(u64::MAX), encoding);
         let mut size = 0;
         let mut resume_points = Vec::new();
@@ -147,7 +147,7 @@ impl DecodingIndex {
     }
 
     /// The decoded content from `start` on. `input_from` opens the encoded content at an offset.
-    pub fn resume<R: Read>(
+    pub(crate) fn resume<R: Read>(
         &self,
         start: u64,
         input_from: impl FnOnce(u64) -> R,

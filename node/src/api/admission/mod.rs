@@ -37,7 +37,7 @@
 //! Memory is bounded. A flood from one client delays another by one turn at each stage (`tests/abuse`).
 
 pub(crate) mod concurrency_limit;
-pub mod layer;
+pub(crate) mod layer;
 mod retry_backoff;
 #[cfg(test)]
 mod tests;
@@ -59,7 +59,7 @@ use self::layer::InFlightRequestPermit;
 use self::retry_backoff::{BASE_RETRY_DELAY, RejectedClients};
 use super::error;
 use crate::config::Limits;
-pub use crate::coordinator::ClientQuotaKey;
+pub(crate) use crate::coordinator::ClientQuotaKey;
 use crate::host::fair_queue::{QueueFull, QueueLimits, RequestLimits};
 use crate::host::fair_semaphore::{FairPermit, FairSemaphore, spawn_blocking_with};
 
@@ -134,7 +134,7 @@ pub(crate) type ParsePermit = FairPermit<ClientIpPrefix, u64>;
 /// A permit for the work stage, released on drop.
 pub(crate) type WorkPermit = FairPermit<ClientIpPrefix, ClientId>;
 
-pub struct Admission {
+pub(crate) struct Admission {
     pub(crate) window: ConcurrencyWindow,
     /// The start stage, whose clients are connections.
     start_queue: FairSemaphore<ClientIpPrefix, u64>,
@@ -147,7 +147,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    pub fn new(limits: &Limits) -> Arc<Self> {
+    pub(crate) fn new(limits: &Limits) -> Arc<Self> {
         Self::with_clock(limits, Instant::now)
     }
 

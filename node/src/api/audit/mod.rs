@@ -56,7 +56,7 @@ const TOKEN_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct AuditDataSources {
+pub(crate) struct AuditDataSources {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
@@ -65,7 +65,7 @@ pub struct AuditDataSources {
     pub copies: signature_replication::ReplicationHandle,
 }
 
-pub struct AuditService {
+pub(crate) struct AuditService {
     authenticator: Authenticator,
     engines: EpochRoutingTable,
     history: history_replication::HistoryReplicator,
@@ -75,7 +75,7 @@ pub struct AuditService {
 }
 
 impl AuditService {
-    pub fn new(
+    pub(crate) fn new(
         authenticator: Authenticator,
         engines: EpochRoutingTable,
         history: history_replication::HistoryReplicator,

@@ -49,7 +49,7 @@ use crate::{coordinator, history_replication};
 /// How long a forwarded watch may last: longer than any server keeps one open.
 const FORWARDED_WATCH_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub struct RequestRouter {
+pub(crate) struct RequestRouter {
     pub engines: EpochRoutingTable,
     pub history: history_replication::HistoryReplicator,
     pub admission: Arc<Admission>,

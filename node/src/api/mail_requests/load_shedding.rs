@@ -32,7 +32,7 @@ const PEEK_TIMEOUT: Duration = Duration::from_millis(50);
 const MAX_PEEK_BYTES: usize = 16 * 1024;
 
 #[derive(Clone)]
-pub struct LoadSheddingLayer {
+pub(crate) struct LoadSheddingLayer {
     pub admission: Arc<Admission>,
     pub engines: EpochRoutingTable,
 }
@@ -65,7 +65,7 @@ impl<S> Layer<S> for LoadSheddingLayer {
 }
 
 #[derive(Clone)]
-pub struct LoadShedding<S> {
+pub(crate) struct LoadShedding<S> {
     service: S,
     layer: LoadSheddingLayer,
 }

@@ -61,7 +61,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn plan(&self, sequence: u64) -> Result<(), Error> {
+    pub(crate) async fn plan(&self, sequence: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(
             META,
@@ -76,7 +76,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or the stored data is damaged.
-    pub fn planned(&self) -> Result<Option<u64>, Error> {
+    pub(crate) fn planned(&self) -> Result<Option<u64>, Error> {
         self.meta(TRUNCATION_PLAN_KEY)
     }
 
@@ -100,7 +100,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or the stored data is damaged.
-    pub fn is_purged_after(&self, position: Vec<u8>) -> Result<bool, Error> {
+    pub(crate) fn is_purged_after(&self, position: Vec<u8>) -> Result<bool, Error> {
         let position = LogId::decode(position).map_err(|source| corruption_error("position", source))?;
         Ok(self.meta::<LogId>(PURGED_KEY)? > Some(position))
     }
@@ -110,7 +110,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn drop_plan(&self) -> Result<(), Error> {
+    pub(crate) async fn drop_plan(&self) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.delete(META, TRUNCATION_PLAN_KEY);
         Ok(self.writer.write(ops, Durability::Synced).await?)
@@ -121,7 +121,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or the stored data is damaged.
-    pub fn proposal(&self, index: u64) -> Result<Option<Bytes>, Error> {
+    pub(crate) fn proposal(&self, index: u64) -> Result<Option<Bytes>, Error> {
         Ok(match self.entry_at(index)?.map(|entry| entry.payload) {
             Some(EntryPayload::Normal(proposal)) => Some(proposal.0),
             _ => None,
@@ -134,7 +134,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or the stored data is damaged.
-    pub fn position(&self, index: Option<u64>) -> Result<Option<Bytes>, Error> {
+    pub(crate) fn position(&self, index: Option<u64>) -> Result<Option<Bytes>, Error> {
         let end = self.end_after_truncation(index)?;
         end.map(|id| id.encode().map_err(|source| corruption_error("position", source))).transpose()
     }
@@ -171,7 +171,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or the stored data is damaged.
-    pub async fn cut(&self, index: Option<u64>) -> Result<usize, Error> {
+    pub(crate) async fn cut(&self, index: Option<u64>) -> Result<usize, Error> {
         let mut ops = WriteOps::new();
         ops.delete(META, TRUNCATION_PLAN_KEY);
         let end = self.end_after_truncation(index)?;
@@ -218,7 +218,7 @@ impl LogStore {
     }
 
     /// The headers of all truncated entries.
-    pub fn cut_off(&self) -> Vec<Signed<EntryHeader>> {
+    pub(crate) fn cut_off(&self) -> Vec<Signed<EntryHeader>> {
         self.truncated_headers.read().0.values().cloned().collect()
     }
 
@@ -247,13 +247,13 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or the stored data is damaged.
-    pub fn head(&self, index: u64) -> Result<Option<Signed<EntryHeader>>, Error> {
+    pub(crate) fn head(&self, index: u64) -> Result<Option<Signed<EntryHeader>>, Error> {
         Ok(self.proposal(index)?.and_then(|bytes| log_entry::head(&bytes)))
     }
 
     /// Finds a different header from the same leader for the same term and sequence, among the truncated headers and
     /// `stored_header`.
-    pub fn contradicting(
+    pub(crate) fn contradicting(
         &self,
         header: &Signed<EntryHeader>,
         stored_header: Option<&Signed<EntryHeader>>,

@@ -26,7 +26,7 @@ const COMMAND_BASE_WEIGHT: usize = 4 << 10;
 const MAX_BATCH_BYTES: usize = 2 << 20;
 
 /// The quota reserved for a call's commands. Dropping it releases the quota.
-pub struct QueuePermit {
+pub(crate) struct QueuePermit {
     /// The member that submitted them.
     member: u16,
     bytes: usize,

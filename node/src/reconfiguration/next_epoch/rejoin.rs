@@ -17,12 +17,12 @@ use crate::reconfiguration::{directory_layout, key_resharing_state_files};
 
 impl StateKeptAcrossEpochs {
     /// Whether the newest view names this very server. At another address, the same identity is another server.
-    pub fn is_named_in(&self, trust: &Trust) -> bool {
+    pub(crate) fn is_named_in(&self, trust: &Trust) -> bool {
         self.original_member(trust).is_ok_and(|member| trust.view().members().contains(member))
     }
 
     /// Whether the files of this epoch or of a later one are complete.
-    pub fn has_begun(&self, epoch: u32) -> bool {
+    pub(crate) fn has_begun(&self, epoch: u32) -> bool {
         let is_complete = |(directory_epoch, directory): &(u32, PathBuf)| {
             *directory_epoch >= epoch && directory.join(TRUST_FILE).exists()
         };
@@ -35,7 +35,7 @@ impl StateKeptAcrossEpochs {
     /// # Errors
     ///
     /// If the disk fails.
-    pub fn abandon_prepared(&self, epoch: u32) -> Result<(), Error> {
+    pub(crate) fn abandon_prepared(&self, epoch: u32) -> Result<(), Error> {
         let _guard = self.write_lock.lock();
         for (directory_epoch, directory) in directory_layout::later_epochs(&self.config.data) {
             if directory_epoch <= epoch && !directory.join(TRUST_FILE).exists() {
@@ -52,7 +52,7 @@ impl StateKeptAcrossEpochs {
     /// # Errors
     ///
     /// If the disk fails.
-    pub fn rejoin(&self, signed_config: &ClusterSignedConfig) -> Result<(), Error> {
+    pub(crate) fn rejoin(&self, signed_config: &ClusterSignedConfig) -> Result<(), Error> {
         let _guard = self.write_lock.lock();
         let epoch = signed_config.trust.view().epoch();
         let member = self.original_member(&signed_config.trust)?;

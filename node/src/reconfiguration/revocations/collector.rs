@@ -25,7 +25,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Parses the revocation time of each certificate. Skips malformed entries, which their sender could have withheld
 /// anyway.
-pub fn parse_dates(revoked: &[RevokedCertificate]) -> RevocationDates {
+pub(crate) fn parse_dates(revoked: &[RevokedCertificate]) -> RevocationDates {
     let parse = |entry: &RevokedCertificate| {
         Digest::from_slice(&entry.certificate).zip(Timestamp::from_millis(entry.recorded_millis))
     };
@@ -113,7 +113,7 @@ impl Collector {
     /// # Errors
     ///
     /// If no epoch's operators or CAs have authorized one of them.
-    pub async fn verify(&self, source: Source, batch: Vec<(Digest, Vec<u8>)>) -> Result<(), Status> {
+    pub(crate) async fn verify(&self, source: Source, batch: Vec<(Digest, Vec<u8>)>) -> Result<(), Status> {
         let _guard = if self.is_own(source) { None } else { Some(self.verify_lock.lock().await) };
         let reports = Arc::clone(&self.reports);
         background_work::spawn_for(0, move || reports.accept(source, batch))

@@ -22,7 +22,7 @@ const MAX_PREFIXES: usize = 64;
 
 /// Exports a frozen member's state to the next epoch. Clones share the same state.
 #[derive(Clone)]
-pub struct StateExporter {
+pub(crate) struct StateExporter {
     ledger: Ledger,
     witness: signing::SigningHandle,
     history: history_replication::HistoryReplicator,
@@ -80,7 +80,7 @@ pub(super) fn lists_history(cursor: &[u8]) -> bool {
 }
 
 impl StateExporter {
-    pub fn new(
+    pub(crate) fn new(
         ledger: Ledger,
         witness: signing::SigningHandle,
         history: history_replication::HistoryReplicator,
@@ -91,7 +91,7 @@ impl StateExporter {
 
     /// This member's closing (final report) for an exchange. If the import from the previous epoch is incomplete and
     /// that epoch is not gone, first imports this exchange's state (`consult`).
-    pub async fn closing(
+    pub(crate) async fn closing(
         &self,
         exchange: ExchangeId,
         is_previous_epoch_gone: bool,
@@ -137,7 +137,7 @@ impl StateExporter {
     /// Lists, for [`Self::list`], the "unlogged" mails that the witness database has and the ledger lacks. Rebuilds
     /// that list whenever a snapshot or a truncation changes the ledger's edition, and never returns. The import from
     /// the previous epoch must have ended.
-    pub async fn prepare_list(&self) {
+    pub(crate) async fn prepare_list(&self) {
         let mut ledger_changes = self.ledger.watch();
         let backoff = Backoff::new();
         loop {
@@ -162,7 +162,7 @@ impl StateExporter {
 
     /// A page of the exchange IDs that this member has and the caller's log lacks. This member knows the past of all
     /// mails created after `since_millis`. Blocks on disk reads.
-    pub fn list(
+    pub(crate) fn list(
         &self,
         request: &ListExchangeIdsRequest,
         is_previous_epoch_gone: bool,

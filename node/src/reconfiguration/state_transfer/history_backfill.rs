@@ -41,7 +41,7 @@ const OLD_MEMBERS_HEAD_START: Duration = Duration::from_secs(5);
 impl StateImporter {
     /// Waits for the epoch's start, and then imports all mails of earlier epochs that this member lacks. Returns once
     /// the old members are no longer needed.
-    pub async fn complete(self: &Arc<Self>) {
+    pub(crate) async fn complete(self: &Arc<Self>) {
         tokio::select! {
             () = backoff::sleep_until_wall_time(self.epoch_start) => {}
             () = self.keep_connected() => {}

@@ -42,7 +42,7 @@ const MAX_CONCURRENT_IMPORTS: usize = 64;
 const BLANK_CACHE_CAPACITY: usize = 16 * 1024;
 
 /// Imports and stores the state of the previous epoch's exchanges.
-pub struct StateImporter {
+pub(crate) struct StateImporter {
     /// Ends with this member's own view.
     pub(super) trust: Arc<Trust>,
     pub(super) previous_view: View,
@@ -70,7 +70,7 @@ pub struct StateImporter {
 impl StateImporter {
     /// Creates the importer for the member with `key`, whose epoch is the last of `trust` and starts at `epoch_start`.
     /// Returns `None` in the first epoch.
-    pub fn open(
+    pub(crate) fn open(
         (trust, epoch_start): (&Arc<Trust>, Timestamp),
         (key, credentials): (KeyId, &Credentials),
         (witness, store): (signing::SigningHandle, Store),
@@ -113,7 +113,7 @@ impl StateImporter {
 
     /// The creation time after which this member knows every mail's past, once the import is complete. Completeness
     /// relies on the history, so this is `None` while the history has fewer verdicts than it had at completion.
-    pub fn complete_since(&self) -> Option<Timestamp> {
+    pub(crate) fn complete_since(&self) -> Option<Timestamp> {
         let (records_complete_after, verdict_count) = *self.completion.get()?;
         (self.history.verdicts_before(self.epoch())? >= verdict_count).then_some(records_complete_after)
     }

@@ -48,11 +48,11 @@ use fairpost_witness::epoch::closing::Closing;
 use tonic::Status;
 
 use crate::{history_replication, signing, store};
-pub use export::StateExporter;
-pub use import::StateImporter;
+pub(crate) use export::StateExporter;
+pub(crate) use import::StateImporter;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("{found} members of the previous cluster configuration have answered, but {needed} are required")]
     TooFew { found: usize, needed: usize },
     #[error("{}", .0.message())]

@@ -72,7 +72,10 @@ impl StateImporter {
     }
 
     /// The closing that this member has imported for an exchange; `None` if it has none yet. Blocks on disk reads.
-    pub fn imported_closing(&self, exchange: &ExchangeId) -> Result<Option<GetClosingResponse>, Error> {
+    pub(crate) fn imported_closing(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<GetClosingResponse>, Error> {
         // Read the history last: a token is stored there before the import completes, so none can be missed in between.
         let inherited_state = self.inherited_state(exchange)?;
         let record = self.history.find(exchange)?.filter(|record| record.epoch < self.epoch());
@@ -86,7 +89,7 @@ impl StateImporter {
     /// A page of the IDs of all earlier epochs' exchanges: first the pending ones that this member has inherited, then
     /// the decided ones in its history. `None` while the import is incomplete, or if the cursor is malformed. Blocks on
     /// disk reads.
-    pub fn imported_ids(&self, cursor: &[u8]) -> Result<Option<ListExchangeIdsResponse>, Error> {
+    pub(crate) fn imported_ids(&self, cursor: &[u8]) -> Result<Option<ListExchangeIdsResponse>, Error> {
         let position = match cursor.split_first() {
             None => Some((CURSOR_TAG_PENDING, IdPage::FIRST)),
             Some((tag, first_id)) => ExchangeId::from_slice(first_id).map(|first_id| (*tag, first_id)),

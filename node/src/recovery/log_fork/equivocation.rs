@@ -41,7 +41,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Looks up the headers of this node's entries, including those truncated from its log.
 #[derive(Clone)]
-pub struct LogHeaderLookup {
+pub(crate) struct LogHeaderLookup {
     pub view: Arc<View>,
     /// Maps a sequence to its index in the Raft log.
     pub ledger: Ledger,
@@ -52,7 +52,7 @@ pub struct LogHeaderLookup {
 impl LogHeaderLookup {
     /// Compares another member's entry headers with those that are or were in the local log. Convicts a leader that has
     /// signed two different ones for the same term and sequence. Returns the conflicting local headers.
-    pub fn compare(&self, headers: &[Signed<EntryHeader>]) -> Result<Vec<Signed<EntryHeader>>, Error> {
+    pub(crate) fn compare(&self, headers: &[Signed<EntryHeader>]) -> Result<Vec<Signed<EntryHeader>>, Error> {
         let (mut conflicting_headers, mut header_cache) = (Vec::new(), HashMap::new());
         for header in headers {
             if signed_by(&self.view, header).is_err() {
@@ -78,7 +78,7 @@ impl LogHeaderLookup {
     }
 
     /// Compares the headers that this node truncated with each other member's log.
-    pub async fn compare_with_members(self, own_index: u16, peers: Arc<dyn PeerRpcClient>) {
+    pub(crate) async fn compare_with_members(self, own_index: u16, peers: Arc<dyn PeerRpcClient>) {
         let truncated_headers = self.log.cut_off();
         if truncated_headers.is_empty() {
             return;

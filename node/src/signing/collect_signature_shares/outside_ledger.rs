@@ -52,7 +52,7 @@ impl SignatureShareCollector {
 
     /// Makes the token of a certified exchange that the ledger lacks, and does nothing for any other. Sends the quorum
     /// certificate to all members once, and stores the token, which [`Self::received_bundle`] then returns.
-    pub async fn finish_outside_ledger(&self, id: ExchangeId) -> Result<(), Error> {
+    pub(crate) async fn finish_outside_ledger(&self, id: ExchangeId) -> Result<(), Error> {
         let (_guard, witness) = (self.collection_locks.lock(id).await, self.witness.clone());
         let bundle = spawn_blocking(move || witness.stored_state().bundle_outside_ledger(&id)).await;
         let Some(bundle) = bundle.map_err(|_| Error::Stopped)?? else { return Ok(()) };

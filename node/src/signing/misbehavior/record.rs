@@ -7,7 +7,7 @@ use fairpost_witness::ledger::read_time;
 /// What a member is blamed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
-pub enum MisbehaviorKind {
+pub(crate) enum MisbehaviorKind {
     /// It voted for two leaves of one exchange in one round.
     Leaves = 1,
     /// It signed two roots for one size of the evidence log.
@@ -27,7 +27,7 @@ pub enum MisbehaviorKind {
 }
 
 impl MisbehaviorKind {
-    pub const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Leaves,
         Self::Roots,
         Self::Entries,
@@ -40,12 +40,12 @@ impl MisbehaviorKind {
 
     /// Whether the evidence is a proof of misconduct, which convinces anybody who trusts the cluster's genesis.
     /// Otherwise only this node knows that the evidence came from the member.
-    pub const fn is_transferable(self) -> bool {
+    pub(crate) const fn is_transferable(self) -> bool {
         matches!(self, Self::Leaves | Self::Roots | Self::Entries)
     }
 
     /// The kind's name in logs and reports.
-    pub const fn word(self) -> &'static str {
+    pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Leaves => "leaves",
             Self::Roots => "roots",
@@ -70,7 +70,7 @@ impl MisbehaviorKind {
 
 /// A member's offences of one kind: the first with its evidence, and a count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MisbehaviorRecord {
+pub(crate) struct MisbehaviorRecord {
     pub member: KeyId,
     pub kind: MisbehaviorKind,
     pub first: Timestamp,
@@ -106,7 +106,7 @@ impl MisbehaviorRecord {
 
 /// A record that an operator cleared a member's blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AccusationClearedRecord {
+pub(crate) struct AccusationClearedRecord {
     pub time: Timestamp,
     /// The operator's key.
     pub by: KeyId,

@@ -9,7 +9,7 @@ const OLDEST_MISSING_PROOF: &str = "fairpost_oldest_missing_proof_seconds";
 const TOKENS_WAITING: &str = "fairpost_token_copies_waiting";
 const TOKENS_COPIED: &str = "fairpost_tokens_copied_total";
 
-pub fn describe() {
+pub(crate) fn describe() {
     describe_gauge!(
         PROOFS_MISSING,
         "Verdicts, also of past epochs, that this server cannot prove: it lacks their token or quorum certificate."

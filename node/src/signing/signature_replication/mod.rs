@@ -19,7 +19,7 @@
 //! - The memory that members can occupy is bounded (`pending`).
 
 mod broadcast;
-pub mod metrics;
+pub(crate) mod metrics;
 mod pending;
 mod repair;
 mod verification;
@@ -66,7 +66,7 @@ struct Inner {
 
 /// How many verdicts this server can't prove alone.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct MissingProofs {
+pub(crate) struct MissingProofs {
     pub all: u64,
     /// Those whose quorum certificate the other members have not supplied when asked.
     pub lost: ProofLoss,
@@ -74,20 +74,20 @@ pub struct MissingProofs {
 
 /// Looks up tokens, and accepts new ones for replication or verification.
 #[derive(Clone)]
-pub struct ReplicationHandle(Arc<Inner>);
+pub(crate) struct ReplicationHandle(Arc<Inner>);
 
 impl ReplicationHandle {
-    pub fn missing(&self) -> MissingProofs {
+    pub(crate) fn missing(&self) -> MissingProofs {
         *self.0.missing_proofs.lock()
     }
 
     /// Whether a token for this verdict is here, verified or not.
-    pub fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<bool, store::Error> {
+    pub(crate) fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<bool, store::Error> {
         Ok(self.0.pending.has(exchange, verdict) || self.0.ledger.token(exchange, verdict)?.is_some())
     }
 
     /// The token for this verdict, if it is here. A pending token is verified immediately.
-    pub async fn token(
+    pub(crate) async fn token(
         &self,
         exchange: &ExchangeId,
         verdict: Verdict,
@@ -118,7 +118,7 @@ impl ReplicationHandle {
     }
 
     /// Queues a token that this server has assembled for broadcast to the other members.
-    pub fn queue_broadcast(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
+    pub(crate) fn queue_broadcast(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
         let encoded_token =
             ReplicatedThresholdSignature { exchange: *exchange, verdict, token: token.to_bytes() };
         if self.0.broadcast_queue.try_send(encoded_token).is_err() {
@@ -128,7 +128,7 @@ impl ReplicationHandle {
     }
 
     /// Stores a verified token that was assembled elsewhere, and broadcasts it to the other members.
-    pub async fn keep(
+    pub(crate) async fn keep(
         &self,
         exchange: &ExchangeId,
         verdict: Verdict,
@@ -142,7 +142,7 @@ impl ReplicationHandle {
     }
 
     /// Queues tokens from member `from` for later verification.
-    pub fn ingest(
+    pub(crate) fn ingest(
         &self,
         from: u16,
         encoded_tokens: Vec<ReplicatedThresholdSignature>,
@@ -162,7 +162,7 @@ impl ReplicationHandle {
     }
 
     /// Verifies all pending tokens without pausing, and stores the valid ones. For callers about to read every token.
-    pub async fn check_all(&self) -> Result<(), store::Error> {
+    pub(crate) async fn check_all(&self) -> Result<(), store::Error> {
         let pending_tokens = self.0.pending.all();
         for chunk in pending_tokens.chunks(verification::BATCH_SIZE) {
             let (own_shares, chunk) = (Arc::clone(&self.0.own_shares), chunk.to_vec());
@@ -177,7 +177,10 @@ impl ReplicationHandle {
     }
 
     /// The stored tokens for the current verdicts of these exchanges.
-    pub fn held(&self, exchanges: &[ExchangeId]) -> Result<Vec<ReplicatedThresholdSignature>, store::Error> {
+    pub(crate) fn held(
+        &self,
+        exchanges: &[ExchangeId],
+    ) -> Result<Vec<ReplicatedThresholdSignature>, store::Error> {
         let ledger = &self.0.ledger;
         let mut tokens = Vec::new();
         for exchange in exchanges {
@@ -216,7 +219,7 @@ impl Inner {
 pub(crate) type RepairFallback = Box<dyn Fn(ExchangeId) + Send + Sync>;
 
 /// Runs the broadcast, verification and repair of tokens.
-pub struct ReplicationTask {
+pub(crate) struct ReplicationTask {
     inner: Arc<Inner>,
     broadcast_queue: mpsc::Receiver<ReplicatedThresholdSignature>,
     index: u16,
@@ -225,7 +228,7 @@ pub struct ReplicationTask {
 }
 
 impl ReplicationTask {
-    pub fn new(
+    pub(crate) fn new(
         witness: &signing::SigningHandle,
         members: Arc<dyn PeerRpcClient>,
     ) -> (Self, ReplicationHandle) {
@@ -249,7 +252,7 @@ impl ReplicationTask {
         Self { repair_fallback: Some(repair_fallback), ..self }
     }
 
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         collector: SignatureShareCollector,
         witness: signing::SigningHandle,

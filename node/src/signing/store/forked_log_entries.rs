@@ -33,7 +33,7 @@ pub(super) struct LastCheckpoint {
 }
 
 /// The data that is saved from one entry of a truncated fork.
-pub struct ForkedLogEntry {
+pub(crate) struct ForkedLogEntry {
     pub block: AppliedEntryRecord,
     /// When this server first saw it.
     pub seen: Timestamp,
@@ -46,7 +46,7 @@ pub struct ForkedLogEntry {
 
 impl ForkedLogEntry {
     /// Approximate size in memory, in bytes.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         let evidence_size = |exchange: &DecidedMailRecord| {
             exchange.nro.len() + exchange.evidence.as_ref().map_or(0, Vec::len)
         };
@@ -70,13 +70,13 @@ impl Store {
 
     /// The last entry whose log root a quorum has signed, and whose votes are on disk; 0 before the first. It bounds
     /// the purging of the Raft log, and its votes are shown to other members.
-    pub fn checkpoint(&self) -> u64 {
+    pub(crate) fn checkpoint(&self) -> u64 {
         self.checkpoint.on_disk.load(Ordering::SeqCst)
     }
 
     /// Notes that a quorum has signed the log root after this entry, and returns whether that advances the checkpoint.
     /// It takes effect once the caller has written the entry's votes ([`Store::put_certificates`]).
-    pub fn set_checkpoint(&self, sequence: u64) -> bool {
+    pub(crate) fn set_checkpoint(&self, sequence: u64) -> bool {
         self.checkpoint.in_memory.fetch_max(sequence, Ordering::SeqCst) < sequence
     }
 
@@ -95,7 +95,7 @@ impl Store {
 
     /// Atomically syncs the blocks, evidence and receipt arrival times of these entries, given newest first, of a fork
     /// that is being truncated. Idempotent.
-    pub async fn save_forked_entries(&self, entries: &[ForkedLogEntry]) -> Result<(), Error> {
+    pub(crate) async fn save_forked_entries(&self, entries: &[ForkedLogEntry]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for ForkedLogEntry { block, seen: seen_at, exchanges, openings, commands } in entries {
             ops.put(SAVED_BLOCKS, certificate_key(block), block.to_bytes());
@@ -130,7 +130,7 @@ impl Store {
     }
 
     /// Durably counts a truncation. What the other members have signed so far no longer counts as evidence of a fork.
-    pub async fn count_left(&self) -> Result<(), Error> {
+    pub(crate) async fn count_left(&self) -> Result<(), Error> {
         let (mut ops, mut writer) = (WriteOps::new(), Writer::new());
         {
             let latest_signatures = self.latest_signatures.lock();
@@ -151,7 +151,7 @@ impl Store {
     }
 
     /// How often this server has truncated a fork.
-    pub fn times_left(&self) -> Result<u64, Error> {
+    pub(crate) fn times_left(&self) -> Result<u64, Error> {
         match self.database.get(META, TRUNCATION_COUNT)? {
             None => Ok(0),
             Some(bytes) => {
@@ -161,7 +161,7 @@ impl Store {
     }
 
     /// The number of consecutive truncations since which the checkpoint has not advanced.
-    pub fn unsuccessful_truncations(&self) -> Result<u64, Error> {
+    pub(crate) fn unsuccessful_truncations(&self) -> Result<u64, Error> {
         let Some(bytes) = self.database.get(META, UNSUCCESSFUL_TRUNCATIONS)? else { return Ok(0) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("the count of unsuccessful truncations", 2, "2")?;
@@ -171,7 +171,7 @@ impl Store {
     }
 
     /// Each member's highest known signature number at the time of this server's last truncation.
-    pub fn counters_at_truncation(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
+    pub(crate) fn counters_at_truncation(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
         let Some(bytes) = self.database.get(META, COUNTERS_AT_TRUNCATION)? else {
             return Ok(BTreeMap::new());
         };
@@ -188,7 +188,11 @@ impl Store {
     }
 
     /// A block saved from a truncated fork or with a certificate, by its [`digest_of_block`](super::digest_of_block).
-    pub fn saved_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Error> {
+    pub(crate) fn saved_block(
+        &self,
+        sequence: u64,
+        entry: &Digest,
+    ) -> Result<Option<AppliedEntryRecord>, Error> {
         let key = [&sequence.to_be_bytes()[..], entry.as_bytes()].concat();
         let block =
             self.database.get(SAVED_BLOCKS, key)?.map(|bytes| AppliedEntryRecord::parse(&bytes)).transpose();
@@ -245,19 +249,19 @@ impl Store {
     }
 
     /// The evidence for an exchange from truncated forks.
-    pub fn saved_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
+    pub(crate) fn saved_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         let records = self.database.prefix(FORK_EVIDENCE, exchange.as_bytes(), ScanOrder::Ascending)?;
         records.map(|entry| read_client_command(&entry?.1)).collect()
     }
 
     /// The operators' commands from truncated forks, and the revocations that this server has confirmed.
-    pub fn left_commands(&self) -> Result<Vec<Command>, Error> {
+    pub(crate) fn left_commands(&self) -> Result<Vec<Command>, Error> {
         let records = self.database.prefix(META, COMMAND_PREFIX, ScanOrder::Ascending)?;
         records.map(|entry| Command::parse(&entry?.1).map_err(|_| damaged("an operator's command"))).collect()
     }
 
     /// The later rounds that were opened in truncated forks. Returns only the keys: the commands may not fit in memory.
-    pub fn left_openings(&self) -> Result<Vec<(ExchangeId, VotingRound)>, Error> {
+    pub(crate) fn left_openings(&self) -> Result<Vec<(ExchangeId, VotingRound)>, Error> {
         let mut rounds = Vec::new();
         for entry in self.database.range(FORK_OPENINGS, &[], None, ScanOrder::Ascending)? {
             let (key, _) = entry?;
@@ -269,7 +273,7 @@ impl Store {
     }
 
     /// The command that opened this round in a truncated fork, unless it has been deleted.
-    pub fn left_opening(
+    pub(crate) fn left_opening(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -279,7 +283,7 @@ impl Store {
     }
 
     /// The IDs of all exchanges in truncated forks. [`Self::saved_evidence`] returns the evidence for each.
-    pub fn exchanges_with_saved_evidence(&self) -> Result<Vec<ExchangeId>, Error> {
+    pub(crate) fn exchanges_with_saved_evidence(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut exchanges: Vec<ExchangeId> = Vec::new();
         for entry in self.database.range(FORK_EVIDENCE, &[], None, ScanOrder::Ascending)? {
             let (key, _) = entry?;

@@ -54,7 +54,7 @@ enum Watermark {
 impl Store {
     /// The mails that this store knows and the ledger lacks, in ascending order. The result is valid only if no
     /// snapshot or truncation has changed the ledger's edition meanwhile.
-    pub async fn unlogged_mails(&self, ledger: &Ledger) -> Result<Vec<ExchangeId>, Error> {
+    pub(crate) async fn unlogged_mails(&self, ledger: &Ledger) -> Result<Vec<ExchangeId>, Error> {
         let is_indexed = self.watermark(ledger)? == Watermark::InLedger;
         // The estimate only sets the scan's priority. The pruned index is short, whereas the others grow with the log.
         let (indexes, estimated_mails) = if is_indexed {
@@ -77,7 +77,7 @@ impl Store {
     }
 
     /// Prunes the index periodically. It never returns.
-    pub async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger) {
+    pub(crate) async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger) {
         let mut pruned_position = None;
         loop {
             let position = Some((ledger.edition(), ledger.last()));

@@ -33,7 +33,7 @@ pub(super) struct MailsAwaitingResubmission {
 
 /// A set of records in this store whose exchange IDs can be listed.
 #[derive(Clone, Copy, Debug)]
-pub enum MailIndex {
+pub(crate) enum MailIndex {
     Voted,
     Certified,
     /// The exchanges whose quorum certificate came in a bundle.
@@ -73,7 +73,7 @@ pub(crate) fn has_completion(database: &Database) -> Result<bool, store::Error> 
 }
 
 impl Store {
-    pub fn exchange_ids(&self, index: MailIndex, from: &ExchangeId) -> Result<IdPage, Error> {
+    pub(crate) fn exchange_ids(&self, index: MailIndex, from: &ExchangeId) -> Result<IdPage, Error> {
         let (column, prefix) = match index {
             MailIndex::Voted => (VOTED_LEAVES, &[][..]),
             MailIndex::Certified => (CERTIFICATE_LOCATIONS, &[][..]),
@@ -86,7 +86,10 @@ impl Store {
     }
 
     /// The state that an exchange has inherited from earlier epochs, if any.
-    pub fn inherited_state(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
+    pub(crate) fn inherited_state(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<PreviousEpochMailState>, Error> {
         let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("a mail imported from the previous cluster configuration", 4, "4")?;
@@ -106,7 +109,7 @@ impl Store {
 
     /// Atomically syncs the state that an exchange inherits from earlier epochs. Its evidence is resubmitted like that
     /// of a truncated fork.
-    pub async fn inherit(
+    pub(crate) async fn inherit(
         &self,
         exchange: &ExchangeId,
         inherited: &PreviousEpochMailState,
@@ -133,14 +136,14 @@ impl Store {
     }
 
     /// Waits for exchanges that were inherited with evidence since the last call. Cancel-safe.
-    pub async fn newly_inherited(&self) -> Vec<ExchangeId> {
+    pub(crate) async fn newly_inherited(&self) -> Vec<ExchangeId> {
         self.resubmissions.arrived.notified().await;
         std::mem::take(&mut self.resubmissions.exchanges.lock())
     }
 
     /// Set once the state transfer is complete: the creation time up to which no epoch may decide an exchange, and the
     /// number of verdicts that the history had then.
-    pub fn completion(&self) -> Result<Option<(Timestamp, u64)>, Error> {
+    pub(crate) fn completion(&self) -> Result<Option<(Timestamp, u64)>, Error> {
         let Some(bytes) = self.database.get(META, TRANSFER_COMPLETE)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("the marker of a completed epoch handover", 2, "2")?;
@@ -150,7 +153,7 @@ impl Store {
     }
 
     /// Durably marks the state transfer as complete; see [`Self::completion`].
-    pub async fn put_completion(&self, completion: (Timestamp, u64)) -> Result<(), Error> {
+    pub(crate) async fn put_completion(&self, completion: (Timestamp, u64)) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         put_completion(&mut ops, completion);
         Ok(self.writer.write(ops, Durability::Synced).await?)

@@ -14,7 +14,7 @@ use crate::store::{Durability, ScanOrder, WriteOps};
 
 impl Store {
     /// The highest-round quorum certificate received in a bundle for an exchange.
-    pub fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Error> {
+    pub(crate) fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Error> {
         let mut records =
             self.database.prefix(BUNDLE_CERTIFICATES, exchange.as_bytes(), ScanOrder::Descending)?;
         let Some((_, value)) = records.next().transpose()? else { return Ok(None) };
@@ -22,7 +22,7 @@ impl Store {
     }
 
     /// All exchanges for which a certificate bundle was stored. That happens with forks, and in direct rounds.
-    pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
+    pub(crate) fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut exchanges = Vec::new();
         for entry in self.database.range(BUNDLE_CERTIFICATES, &[], None, ScanOrder::Ascending)? {
             exchanges.extend(entry?.0.get(..32).and_then(ExchangeId::from_slice));
@@ -32,7 +32,7 @@ impl Store {
     }
 
     /// The evidence that came with certificates for an exchange.
-    pub fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
+    pub(crate) fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         let records = self.database.prefix(BUNDLE_EVIDENCE, exchange.as_bytes(), ScanOrder::Ascending)?;
         records.map(|entry| read_client_command(&entry?.1)).collect()
     }

@@ -11,7 +11,7 @@ use crate::store::{Durability, Ledger, WriteOps};
 impl Store {
     /// Syncs those of the ledger's revocations that are not durable yet. They are stored like the commands of a
     /// truncated fork, and so are resubmitted after a start if the ledger lacks them.
-    pub async fn keep_revocations(
+    pub(crate) async fn keep_revocations(
         &self,
         ledger: &Ledger,
         mut revocations: Vec<(Digest, Vec<u8>)>,
@@ -52,7 +52,7 @@ impl Store {
     }
 
     /// Puts the stored revocations into force at start-up. They are stored among the commands of truncated forks.
-    pub fn restore_revocations(&self, ledger: &Ledger) -> Result<(), Error> {
+    pub(crate) fn restore_revocations(&self, ledger: &Ledger) -> Result<(), Error> {
         let in_force = ledger.tenure().revocations();
         for command in self.left_commands()? {
             let Command::Revoke(approved_revocation) = command else { continue };

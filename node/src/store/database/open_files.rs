@@ -153,7 +153,7 @@ impl Database {
 
     /// Checks that the manifest and the write-ahead log still exist, and records them. If the log is lost, flushes its
     /// writes, which are still in memory, to tables. Blocks on the disk.
-    pub fn guard_files(&self) -> Result<(), Error> {
+    pub(crate) fn guard_files(&self) -> Result<(), Error> {
         let (path, mut last_seen) = (self.path(), self.0.open_files.lock());
         let Some(before) = last_seen.as_mut() else { return Ok(()) };
         let mut current = OpenFiles::find(path).inspect_err(damage::note)?;
@@ -198,7 +198,7 @@ impl Database {
     }
 
     /// Records a clean stop, after which the logs may be lost. Nothing may be written afterwards. It blocks.
-    pub fn close_cleanly(&self) {
+    pub(crate) fn close_cleanly(&self) {
         match self.flush_logs() {
             Ok(()) => {
                 self.0.open_files.lock().take().into_iter().for_each(|files| files.store(self.path(), true))

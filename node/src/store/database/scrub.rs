@@ -14,7 +14,7 @@ use crate::store::{Error, Ledger, damage};
 const STEP_BYTES: usize = 1 << 20;
 
 /// A pass over one database. It does not keep the database open.
-pub struct DatabaseScrub {
+pub(crate) struct DatabaseScrub {
     database: Weak<Inner>,
     path: PathBuf,
     column_index: usize,
@@ -28,21 +28,22 @@ impl Ledger {
         self.generation().database.clone()
     }
 
-    pub fn scrub(&self) -> DatabaseScrub {
+    pub(crate) fn scrub(&self) -> DatabaseScrub {
         self.generation().database.scrub()
     }
 
-    pub fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.generation().database.path().to_owned()
     }
 
-    pub fn is_damaged(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_damaged(&self) -> bool {
         damage::reason(self.generation().database.path()).is_some()
     }
 }
 
 impl Database {
-    pub fn scrub(&self) -> DatabaseScrub {
+    pub(crate) fn scrub(&self) -> DatabaseScrub {
         DatabaseScrub {
             database: Arc::downgrade(&self.0),
             path: self.0.path.clone(),
@@ -73,12 +74,12 @@ impl Database {
 }
 
 impl DatabaseScrub {
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Reads the next part, and returns its size. `None` at the end, or once the database is closed. It blocks.
-    pub fn step(&mut self) -> Result<Option<usize>, Error> {
+    pub(crate) fn step(&mut self) -> Result<Option<usize>, Error> {
         let Some(database) = self.database.upgrade().map(Database) else { return Ok(None) };
         let mut bytes = 0;
         while let Some(column) = database.0.columns.get(self.column_index) {

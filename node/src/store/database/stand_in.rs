@@ -18,7 +18,7 @@ const LOST_MARKER: &str = "stand-in-lost";
 impl Database {
     /// Opens a database that must not forget any write, or its stand-in. With `scrub_if_damaged`, one that was found
     /// damaged is read in full first.
-    pub fn open_or_stand_in(
+    pub(crate) fn open_or_stand_in(
         path: &Path,
         columns: &[ColumnFamilySpec],
         memory: &MemoryBudget,
@@ -109,23 +109,27 @@ impl Database {
         fs::remove_dir_all(&path_to_delete).map_err(|error| Error::io(&path_to_delete, &error))
     }
 
-    pub fn is_stand_in(&self) -> bool {
+    pub(crate) fn is_stand_in(&self) -> bool {
         self.path().extension().is_some_and(|extension| extension == STAND_IN_EXTENSION)
     }
 
     /// Its own path, or that of the database that it stands in for.
-    pub fn original_path(&self) -> PathBuf {
+    pub(crate) fn original_path(&self) -> PathBuf {
         self.path().with_extension("")
     }
 
     /// Whether this is a stand-in whose original is fully readable again. Blocks on the disk.
-    pub fn is_original_back(&self, memory: &MemoryBudget) -> bool {
+    pub(crate) fn is_original_back(&self, memory: &MemoryBudget) -> bool {
         let open = || Self::open_original(&self.original_path(), &self.0.columns, memory, true);
         self.is_stand_in() && open().inspect(Self::close_cleanly).inspect_err(damage::note).is_ok()
     }
 
     /// Like `get`, but a stand-in also returns what is readable in the original.
-    pub fn get_or_salvage(&self, column: ColumnFamilySpec, key: Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn get_or_salvage(
+        &self,
+        column: ColumnFamilySpec,
+        key: Vec<u8>,
+    ) -> Result<Option<Vec<u8>>, Error> {
         Ok(self.get(column, &key)?.or_else(|| self.0.original.get()?.get(column, key).ok()?))
     }
 }

@@ -57,7 +57,7 @@ const COPY_BATCH_SIZE: usize = 1024;
 const DIRECTORY_PREFIX: &str = "epoch-";
 
 /// The ledger and the votes of a past epoch. Only retention writes to it.
-pub struct LinkedLedger {
+pub(crate) struct LinkedLedger {
     pub ledger: Ledger,
     pub(super) votes: StoredVotes,
     /// Set if it was opened on a full disk, or a write has failed since.
@@ -212,7 +212,7 @@ impl LinkedLog {
 
 impl PastEpochStore {
     /// Makes the summarized part of this ledger the epoch's log, unless the store has one. It blocks.
-    pub fn link_ledger(
+    pub(crate) fn link_ledger(
         &self,
         epoch: u32,
         origin: &str,
@@ -278,17 +278,17 @@ impl PastEpochStore {
     }
 
     /// The first entry from this one on that may lack a token or votes, as far as a linked ledger tells.
-    pub fn skip_regular_entries(&self, epoch: u32, from: u64) -> Result<u64, Error> {
+    pub(crate) fn skip_regular_entries(&self, epoch: u32, from: u64) -> Result<u64, Error> {
         self.linked_log(epoch)?.map_or(Ok(from), |log| log.skip_regular(from))
     }
 
     /// The epoch's linked ledger, if it has one. The first call opens it, and blocks.
-    pub fn linked_ledger(&self, epoch: u32) -> Result<Option<Arc<LinkedLedger>>, Error> {
+    pub(crate) fn linked_ledger(&self, epoch: u32) -> Result<Option<Arc<LinkedLedger>>, Error> {
         Ok(self.linked_log(epoch)?.map(|log| log.source))
     }
 
     /// Closes the linked ledgers that can't be written and are not in use, so that the next access opens them again.
-    pub fn close_read_only_ledgers(&self) {
+    pub(crate) fn close_read_only_ledgers(&self) {
         let mut open_ledgers = self.0.open_ledgers.lock();
         open_ledgers.retain(|_, ledger| {
             !ledger.is_read_only.load(Ordering::Relaxed) || Arc::strong_count(ledger) > 1
@@ -326,7 +326,7 @@ impl PastEpochStore {
     }
 
     /// The epochs that have a linked ledger.
-    pub fn linked_epochs(&self) -> Vec<u32> {
+    pub(crate) fn linked_epochs(&self) -> Vec<u32> {
         self.0
             .epochs
             .read()
@@ -337,12 +337,12 @@ impl PastEpochStore {
     }
 
     /// The epoch whose ledger should be [copied](Self::copy_linked_entries) next, if any.
-    pub fn surplus_linked_epoch(&self) -> Option<u32> {
+    pub(crate) fn surplus_linked_epoch(&self) -> Option<u32> {
         next_epoch_to_unlink(&self.0.epochs.read())
     }
 
     /// Copies the next entries of a linked ledger into the store's columns, and removes the link after the last one.
-    pub fn copy_linked_entries(&self, epoch: u32) -> Result<(), Error> {
+    pub(crate) fn copy_linked_entries(&self, epoch: u32) -> Result<(), Error> {
         self.update(epoch, |state, ops| {
             self.check_undamaged(epoch)?;
             let Some(log) = self.linked_log(epoch)? else { return Ok(()) };
@@ -376,7 +376,7 @@ impl PastEpochStore {
 
     /// Closes the ledgers that are neither linked nor being read, and returns their directories for deletion. It must
     /// not run concurrently with [`Self::link_ledger`].
-    pub fn unused_ledgers(&self) -> Vec<PathBuf> {
+    pub(crate) fn unused_ledgers(&self) -> Vec<PathBuf> {
         let (mut open_ledgers, linked) = (self.0.open_ledgers.lock(), self.linked_epochs());
         open_ledgers.retain(|epoch, ledger| linked.contains(epoch) || Arc::strong_count(ledger) > 1);
         let directories = damage::children(self.0.database.path()).unwrap_or_default();
@@ -385,7 +385,7 @@ impl PastEpochStore {
         unused.map(|epoch| self.ledger_path(epoch)).collect()
     }
 
-    pub fn ledger_path(&self, epoch: u32) -> PathBuf {
+    pub(crate) fn ledger_path(&self, epoch: u32) -> PathBuf {
         self.0.database.path().join(directory_name(epoch))
     }
 }

@@ -78,7 +78,7 @@ impl PastEpochStore {
 
     /// Removes the end of the epoch's log, so that another can take its place. Its verdicts stay, as records. Returns
     /// whether a part of the log is left.
-    pub fn shorten_log(&self, view: &View) -> Result<bool, Error> {
+    pub(crate) fn shorten_log(&self, view: &View) -> Result<bool, Error> {
         self.import(view, |import| {
             if import.state.origin.is_some() {
                 import.truncate()?;

@@ -40,7 +40,7 @@ impl RetentionCursor {
 impl PastEpochStore {
     /// Drops a batch of this epoch's evidence whose retention period has ended at `now`. Returns the number of
     /// exchanges affected, or `None` if nothing is left to drop.
-    pub fn drop_due(&self, epoch: u32, retention: Span, now: Timestamp) -> Result<Option<u64>, Error> {
+    pub(crate) fn drop_due(&self, epoch: u32, retention: Span, now: Timestamp) -> Result<Option<u64>, Error> {
         self.0.retention_time.store(now.millis(), Ordering::Relaxed);
         let is_past_retention = |time: Timestamp| is_erasable(time, retention, now);
         self.update(epoch, |state, ops| {
@@ -117,7 +117,7 @@ impl PastEpochStore {
     }
 
     /// Rewrites the files that still have what was dropped of this epoch. It blocks.
-    pub fn erase_dropped(&self, epoch: u32) -> Result<(), Error> {
+    pub(crate) fn erase_dropped(&self, epoch: u32) -> Result<(), Error> {
         let (cursor, database) = (self.state(epoch).retention, &self.0.database);
         if cursor.erased_size == cursor.log_size && !cursor.has_old_records {
             return Ok(());

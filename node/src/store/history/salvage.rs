@@ -22,7 +22,7 @@ const STEP_ITEMS: usize = 1024;
 const STEP_BYTES: usize = 2 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SalvageExtent {
+pub(crate) enum SalvageExtent {
     /// The log up to its first unreadable entry, from where another member's copy can continue it.
     UntilDamage,
     /// Also the verdicts behind that entry. They become records, which take more space.
@@ -30,7 +30,7 @@ pub enum SalvageExtent {
 }
 
 /// The salvage of one epoch.
-pub struct Salvage {
+pub(crate) struct Salvage {
     target: PastEpochStore,
     view: View,
     extent: SalvageExtent,
@@ -61,7 +61,7 @@ fn none_if_unreadable<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
 
 impl Salvage {
     /// Opens the damaged `copy`, to merge this view's epoch from it into `target`. Blocks on the disk.
-    pub fn begin(
+    pub(crate) fn begin(
         copy: &DamagedHistory,
         target: PastEpochStore,
         view: View,
@@ -107,7 +107,7 @@ impl Salvage {
     }
 
     /// Merges the next part. Returns whether there is more. It blocks.
-    pub fn step(&mut self) -> Result<bool, Error> {
+    pub(crate) fn step(&mut self) -> Result<bool, Error> {
         if self.next_entry <= self.last_entry {
             self.merge_entries()?;
         } else if let Some((store, cursor)) = self.damaged_store.as_ref().zip(self.next_record.take()) {

@@ -36,7 +36,7 @@ const BATCH_SIZE: usize = 4096;
 
 /// A part of the history that was set aside.
 #[derive(Clone, Debug)]
-pub struct DamagedHistory {
+pub(crate) struct DamagedHistory {
     pub path: PathBuf,
     /// The epoch of a linked ledger; none for a whole store.
     pub epoch: Option<u32>,
@@ -54,7 +54,7 @@ pub(super) fn none_if_corrupt<T>(result: Result<T, Error>) -> Result<Option<T>, 
 
 impl DamagedHistory {
     /// Lists the set-aside parts of the history in this data directory.
-    pub fn all(data: &Path, memory: &MemoryBudget) -> Result<Vec<Self>, Error> {
+    pub(crate) fn all(data: &Path, memory: &MemoryBudget) -> Result<Vec<Self>, Error> {
         let mut copies = Vec::new();
         for (name, path) in damage::copies_in(data)? {
             let Some(suffix) = name.strip_prefix(DIRECTORY_NAME) else { continue };
@@ -71,7 +71,7 @@ impl DamagedHistory {
     }
 
     /// Whether this copy may have data of the epoch.
-    pub fn concerns(&self, epoch: u32) -> bool {
+    pub(crate) fn concerns(&self, epoch: u32) -> bool {
         self.contents.contains_key(&epoch)
             || self.contents.is_empty() && self.epoch.is_none_or(|ledger_epoch| ledger_epoch == epoch)
     }
@@ -106,7 +106,7 @@ impl DamagedHistory {
 
 impl PastEpochStore {
     /// Opens or creates the store, after setting it aside if it is damaged. `member` is this server's name.
-    pub fn open_or_replace(data: &Path, memory: &MemoryBudget, member: &str) -> Result<Self, Error> {
+    pub(crate) fn open_or_replace(data: &Path, memory: &MemoryBudget, member: &str) -> Result<Self, Error> {
         let path = Self::path(data);
         let intact_store = if damage::recall(&path)? {
             None
@@ -179,21 +179,21 @@ impl PastEpochStore {
     }
 
     /// A scrub of the store's own database, without the linked ledgers.
-    pub fn scrub(&self) -> DatabaseScrub {
+    pub(crate) fn scrub(&self) -> DatabaseScrub {
         self.0.database.scrub()
     }
 
-    pub fn scrub_linked_ledger(&self, epoch: u32) -> Result<Vec<DatabaseScrub>, Error> {
+    pub(crate) fn scrub_linked_ledger(&self, epoch: u32) -> Result<Vec<DatabaseScrub>, Error> {
         let linked_ledger = self.linked_ledger(epoch)?;
         Ok(linked_ledger.iter().flat_map(|linked| [linked.ledger.scrub(), linked.votes.scrub()]).collect())
     }
 
     /// Whether the store's own database is damaged.
-    pub fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         damage::reason(self.0.database.path()).is_some()
     }
 
-    pub fn has_damaged_ledger(&self, epoch: u32) -> bool {
+    pub(crate) fn has_damaged_ledger(&self, epoch: u32) -> bool {
         self.0.epochs.read().get(&epoch).is_some_and(|state| state.linked_until > 0)
             && !damage::below(&self.ledger_path(epoch)).is_empty()
     }
@@ -207,7 +207,7 @@ impl PastEpochStore {
     }
 
     /// The damage in the databases that it uses, with the reasons.
-    pub fn damage(&self) -> Vec<(PathBuf, String)> {
+    pub(crate) fn damage(&self) -> Vec<(PathBuf, String)> {
         let store_path = self.0.database.path();
         let ledger_damage =
             self.linked_epochs().into_iter().flat_map(|epoch| damage::below(&self.ledger_path(epoch)));
@@ -217,7 +217,7 @@ impl PastEpochStore {
     }
 
     /// Removes the log of an epoch whose linked ledger is damaged. It blocks, and can be repeated after a crash.
-    pub fn set_ledger_aside(&self, view: &View) -> Result<DamagedHistory, Error> {
+    pub(crate) fn set_ledger_aside(&self, view: &View) -> Result<DamagedHistory, Error> {
         let (epoch, data) = (view.epoch(), self.0.database.path().parent().unwrap_or(Path::new(".")));
         let (path, contents) = (self.ledger_path(epoch), BTreeMap::from([(epoch, self.state(epoch))]));
         fs::create_dir_all(&path).map_err(|error| Error::io(&path, &error))?;

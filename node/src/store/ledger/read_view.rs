@@ -51,7 +51,7 @@ pub struct LedgerReadView {
 
 impl LedgerReadView {
     /// Sequence of the last entry in this view.
-    pub const fn sequence(&self) -> u64 {
+    pub(crate) const fn sequence(&self) -> u64 {
         self.state.sequence
     }
 
@@ -61,7 +61,7 @@ impl LedgerReadView {
     /// # Errors
     ///
     /// If there is no such entry, or the disk fails.
-    pub fn up_to(self, sequence: u64, position: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn up_to(self, sequence: u64, position: &[u8]) -> Result<Self, Error> {
         let state = state_at(&self.generation.database, sequence)?;
         Ok(Self { state, position: Some(position.to_vec()), ..self })
     }

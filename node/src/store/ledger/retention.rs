@@ -12,7 +12,7 @@ use crate::store::{Database, Durability, Error, LowDiskWritePolicy, ScanOrder, W
 
 /// The result of one retention step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RetentionProgress {
+pub(crate) struct RetentionProgress {
     /// How many exchanges had their signed messages dropped.
     pub dropped: usize,
     /// Whether more may be due.
@@ -21,30 +21,35 @@ pub struct RetentionProgress {
 
 impl Ledger {
     /// The first entry whose signed bytes may be here: those of all before it were dropped.
-    pub fn kept_from(&self) -> Result<u64, Error> {
+    pub(crate) fn kept_from(&self) -> Result<u64, Error> {
         first_retained_sequence(&self.generation().database)
     }
 
     /// The time against which retention periods are measured. Until it is set, it is [`Timestamp::EPOCH`], and nothing
     /// is dropped.
-    pub fn retention_time(&self) -> Timestamp {
+    pub(crate) fn retention_time(&self) -> Timestamp {
         Timestamp::from_millis(self.0.retention_time.load(Ordering::SeqCst)).unwrap_or(Timestamp::EPOCH)
     }
 
     /// The time is not persisted, and goes back when a clock is corrected.
-    pub fn set_retention_time(&self, now: Timestamp) {
+    pub(crate) fn set_retention_time(&self, now: Timestamp) {
         self.0.retention_time.store(now.millis(), Ordering::SeqCst);
     }
 
     /// Like `set_retention_time`, but never goes back.
-    pub fn advance_retention_time(&self, now: Timestamp) {
+    #[cfg(test)]
+    pub(crate) fn advance_retention_time(&self, now: Timestamp) {
         self.0.retention_time.fetch_max(now.millis(), Ordering::SeqCst);
     }
 
     /// Drops the signed messages of exchanges whose verdict is older than `retention` at [`Self::retention_time`].
     /// Examines at most `max_exchanges` exchanges plus one block. Does nothing while a snapshot is being read, since
     /// that must deliver what existed when it began.
-    pub async fn drop_due(&self, retention: Span, max_exchanges: usize) -> Result<RetentionProgress, Error> {
+    pub(crate) async fn drop_due(
+        &self,
+        retention: Span,
+        max_exchanges: usize,
+    ) -> Result<RetentionProgress, Error> {
         // Continue while low disk space only stops new mails (`NothingNew`), but not once it stops replication.
         if self.check_write_policy(LowDiskWritePolicy::NothingNew).is_err() {
             return Ok(RetentionProgress { dropped: 0, more: false });

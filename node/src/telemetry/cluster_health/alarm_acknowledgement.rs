@@ -22,7 +22,7 @@ use super::alarms::{AlarmKind, Finding};
 use crate::host::proof_loss::ProofLoss;
 
 /// The maximum number of acknowledgements that are read from one member. An honest member reports no more.
-pub const MOST: usize = 256;
+pub(crate) const MOST: usize = 256;
 
 /// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -40,7 +40,8 @@ use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
 use crate::host::conditions::ConditionKind;
-pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
+pub(crate) use alarm_acknowledgement::MOST as MOST_ACKNOWLEDGED;
+pub use alarm_acknowledgement::{Acknowledgement, Alarm};
 pub use alarms::{AlarmKind, authority, node_problem};
 pub use conditions::ShareBackup;
 pub use history::{EpochHandoverStatus, FetchProgress, ReplicationStatus};
@@ -144,7 +145,7 @@ pub struct QuorumStatus {
 }
 
 impl QuorumStatus {
-    pub fn margin_in_words(&self) -> String {
+    pub(crate) fn margin_in_words(&self) -> String {
         match self.margin {
             0 => "no more may fail".into(),
             1.. => format!("{} more may fail", self.margin),
@@ -364,7 +365,7 @@ fn lag(status: &NodeStatus, (era, last_index): (u32, u64)) -> u64 {
 }
 
 /// One member's status, from its response. `longest_log_end` is the era and last index of the longest known log.
-pub fn node(query: &StatusQuery, longest_log_end: (u32, u64)) -> MemberStatus {
+pub(crate) fn node(query: &StatusQuery, longest_log_end: (u32, u64)) -> MemberStatus {
     let base =
         MemberStatus { name: query.name.clone(), address: query.address.clone(), ..MemberStatus::default() };
     let response = match &query.outcome {
@@ -428,7 +429,7 @@ fn key_share_status(status: &NodeStatus) -> KeyShareStatus {
 
 impl MemberStatus {
     /// Whether its Raft runs and votes in elections.
-    pub fn runs(&self) -> bool {
+    pub(crate) fn runs(&self) -> bool {
         self.role.as_deref().is_some_and(|role| VOTER_ROLES.contains(&role))
     }
 

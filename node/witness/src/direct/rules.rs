@@ -14,7 +14,7 @@ use crate::signing::safety_rules::{self, PriorSignatures, ReasonsToRetryVoting, 
 const FIRST_NUMBER: u32 = 1_000_000_000;
 
 /// How long the log gets after a caller has first shown a mail, because a promise spoils the log's round.
-pub const READY_DELAY: Duration = Duration::from_secs(10);
+pub(crate) const READY_DELAY: Duration = Duration::from_secs(10);
 
 pub fn first_round() -> VotingRound {
     VotingRound::new(FIRST_NUMBER).unwrap_or(VotingRound::FIRST)
@@ -25,18 +25,18 @@ pub const fn is_direct(round: VotingRound) -> bool {
 }
 
 /// The index of the member that picks the opening of this round, among `n`.
-pub fn proposer(exchange: &ExchangeId, round: VotingRound, n: usize) -> u16 {
+pub(crate) fn proposer(exchange: &ExchangeId, round: VotingRound, n: usize) -> u16 {
     let [first_byte, ..] = *exchange.as_bytes();
     ((u64::from(round.get()) + u64::from(first_byte)) % n as u64) as u16
 }
 
 /// How long a direct round lasts, once a quorum has reached it: 2, 2, 4, 8, and then 16 s.
-pub fn timeout(round: VotingRound) -> Duration {
+pub(crate) fn timeout(round: VotingRound) -> Duration {
     Duration::from_secs(1 << round.get().saturating_sub(FIRST_NUMBER).clamp(1, 4))
 }
 
 /// The highest round that `count` members have reached, given the round of each one's latest statement.
-pub fn reached_by(rounds: impl IntoIterator<Item = VotingRound>, count: usize) -> Option<VotingRound> {
+pub(crate) fn reached_by(rounds: impl IntoIterator<Item = VotingRound>, count: usize) -> Option<VotingRound> {
     let mut rounds: Vec<VotingRound> = rounds.into_iter().collect();
     rounds.sort_unstable();
     rounds.into_iter().nth_back(count.checked_sub(1)?)
@@ -62,7 +62,7 @@ pub fn may_state(
 
 /// The vote for the leaf with this hash. It names the empty log, which has only one root, so that no verifier takes it
 /// for a fork.
-pub fn vote(view: &View, leaf_hash: Digest, number: u64) -> Vote {
+pub(crate) fn vote(view: &View, leaf_hash: Digest, number: u64) -> Vote {
     Vote {
         cluster: view.cluster(),
         epoch: view.epoch(),

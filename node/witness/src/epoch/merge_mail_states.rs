@@ -97,13 +97,13 @@ pub fn combine_imported(imported: &[ReportedMailState], max_faults: usize) -> Op
 }
 
 /// A value that more than `max_faults` members report.
-pub fn agreed<T: Copy + PartialEq>(reports: &[T], max_faults: usize) -> Option<T> {
+pub(crate) fn agreed<T: Copy + PartialEq>(reports: &[T], max_faults: usize) -> Option<T> {
     reports.iter().copied().find(|value| reports.iter().filter(|other| *other == value).count() > max_faults)
 }
 
 /// Merges the members' `records_complete_after`: the latest creation time up to which more than `max_faults` of them do
 /// not know what earlier epochs have decided.
-pub fn records_complete_after(mut times: Vec<Timestamp>, max_faults: usize) -> Timestamp {
+pub(crate) fn records_complete_after(mut times: Vec<Timestamp>, max_faults: usize) -> Timestamp {
     times.sort_unstable();
     times.iter().rev().nth(max_faults).copied().unwrap_or(Timestamp::MAX)
 }

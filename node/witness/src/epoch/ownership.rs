@@ -8,7 +8,7 @@ use crate::signing::engine::{SignedMessageRebuilder, Storage};
 
 impl<F: Storage> SignedMessageRebuilder<F> {
     /// Whether the members of this epoch decide this exchange.
-    pub fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+    pub(crate) fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
         // Without bounds the NRO does not matter, which saves a read.
         let record =
             if self.storage().tenure().is_bounded() { self.storage().exchange(exchange)? } else { None };
@@ -42,7 +42,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     }
 
     /// Whether this member may have voted on an exchange that was created after `time`.
-    pub fn may_have_voted_since(&self, time: Timestamp, skew: Span) -> Result<bool, F::Error> {
+    pub(crate) fn may_have_voted_since(&self, time: Timestamp, skew: Span) -> Result<bool, F::Error> {
         // Ballots of versions before 0.5.0 have no time, so only the ledger can date them.
         Ok(self.storage().last_applied() < self.storage().last_voted_sequence()?
             || self.latest_creation(time, skew)?.is_some())
@@ -50,7 +50,11 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// The latest creation time of an exchange that this member may have voted on, if that is later than `after`. It
     /// needs no clock: an exchange's creation time is at most `skew` later than its entry's time.
-    pub fn latest_creation(&self, after: Timestamp, skew: Span) -> Result<Option<Timestamp>, F::Error> {
+    pub(crate) fn latest_creation(
+        &self,
+        after: Timestamp,
+        skew: Span,
+    ) -> Result<Option<Timestamp>, F::Error> {
         let mut latest = after.max(self.storage().latest_direct_creation()?);
         let last_applied = self.storage().last_applied();
         let mut lacks_entries = last_applied < self.storage().last_voted_sequence()?;

@@ -236,7 +236,7 @@ impl Tenure {
         self.is_freeze_synced.store(self.is_frozen(), Ordering::SeqCst);
     }
 
-    pub fn is_freeze_synced(&self) -> bool {
+    pub(crate) fn is_freeze_synced(&self) -> bool {
         self.is_freeze_synced.load(Ordering::SeqCst)
     }
 }

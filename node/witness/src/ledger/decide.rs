@@ -7,7 +7,7 @@ use fairpost_proto::ids::{Timestamp, Verdict};
 
 /// The effect of a command on an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommandDecision {
+pub(crate) enum CommandDecision {
     /// The exchange gets its verdict, recorded in this leaf.
     Decided(Leaf),
     /// The exchange already has this verdict, and keeps it.
@@ -19,7 +19,7 @@ pub enum CommandDecision {
 }
 
 /// Decides a verified command at the time of its entry. `recorded_verdict` is the exchange's existing verdict, if any.
-pub fn decide(
+pub(crate) fn decide(
     parameters: &Parameters,
     recorded_verdict: Option<Verdict>,
     command: &VerifiedEvidence,

@@ -41,7 +41,7 @@ pub use apply::{
     AppliedEntry, CheckedCommand, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome,
     apply, apply_in_parts,
 };
-pub use decide::{CommandDecision, decide};
+pub(crate) use decide::{CommandDecision, decide};
 pub use record::{
     AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_field_count, read_leaf_index, read_time,
 };

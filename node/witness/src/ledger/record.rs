@@ -61,7 +61,7 @@ impl LedgerState {
 
     /// Builds the record (block) of the entry just applied, with its leaves and revocations, and extends the hash chain
     /// `history` by it.
-    pub fn finish_block_with_revocations(
+    pub(crate) fn finish_block_with_revocations(
         &mut self,
         raft_index: u64,
         leaves: Vec<Leaf>,
@@ -154,7 +154,7 @@ impl AppliedEntryRecord {
     ///
     /// The Raft index is excluded. A Byzantine leader can put one entry at different indexes in two members' logs
     /// without either noticing, and that must not make their histories differ permanently.
-    pub fn chained_history(&self, previous_history: &Digest) -> Digest {
+    pub(crate) fn chained_history(&self, previous_history: &Digest) -> Digest {
         let mut writer = Writer::new();
         writer.array(6 + self.optional_field_count()).uint(self.sequence).uint(self.time.millis());
         self.write_log(&mut writer);

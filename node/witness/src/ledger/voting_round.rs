@@ -213,7 +213,7 @@ pub struct PaxosPromise {
 }
 
 impl PaxosPromise {
-    pub fn of(view: &View, statement: &RoundChangeStatement) -> Self {
+    pub(crate) fn of(view: &View, statement: &RoundChangeStatement) -> Self {
         let RoundChangeStatement { certificate, receipt, clock, .. } = statement;
         let is_inherited = |certificate: &&QuorumCertificate| certificate.epoch() < Some(view.epoch());
         let inherited = certificate.as_ref().filter(is_inherited).map(|certificate| *certificate.leaf());
@@ -323,7 +323,7 @@ fn verify_statement(
 }
 
 /// Verifies a single statement for this exchange and round.
-pub fn check_statement(
+pub(crate) fn check_statement(
     view: &View,
     exchange: ExchangeId,
     round: VotingRound,

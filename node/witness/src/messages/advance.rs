@@ -12,9 +12,9 @@ use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 /// The size limit of an encoded request or reply.
-pub const MAX_BYTES: usize = log_entry::MAX_BYTES;
+pub(crate) const MAX_BYTES: usize = log_entry::MAX_BYTES;
 /// The limit for a message's evidence: one item for each verdict, and for each of two quorum certificates.
-pub const MAX_EVIDENCE: usize = 6;
+pub(crate) const MAX_EVIDENCE: usize = 6;
 
 /// What the sender knows of a mail. A driver sends every member's signatures, and a member mostly its own.
 #[derive(Clone, Debug, Default)]

@@ -38,7 +38,7 @@ pub enum SignerError {
 }
 
 /// The member of this view that claims to have signed the message. Does not verify the signature.
-pub fn author<'v, P: MessageWithClusterId>(
+pub(crate) fn author<'v, P: MessageWithClusterId>(
     view: &'v View,
     signed: &Signed<P>,
 ) -> Result<(u16, &'v Member), SignerError> {

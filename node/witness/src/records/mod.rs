@@ -82,11 +82,11 @@ pub const fn is_final(
 }
 
 /// The record with the higher [`evidence_rank`]; `current` in a tie.
-pub fn better(current: Option<VerdictRecord>, other: Option<VerdictRecord>) -> Option<VerdictRecord> {
+pub(crate) fn better(current: Option<VerdictRecord>, other: Option<VerdictRecord>) -> Option<VerdictRecord> {
     other.into_iter().chain(current).max_by_key(evidence_rank)
 }
 
-pub fn is_proof(record: Option<&VerdictRecord>) -> bool {
+pub(crate) fn is_proof(record: Option<&VerdictRecord>) -> bool {
     record.is_some_and(|record| record.certificate.is_some() && record.nro.is_some())
 }
 
@@ -96,7 +96,7 @@ pub fn is_erasable(time: Timestamp, retention: Span, now: Timestamp) -> bool {
 }
 
 /// Whether the retention period of a mail can have ended, judged only by the creation time that its sender signed.
-pub fn may_be_erased(trust: &Trust, created: Timestamp, now: Timestamp) -> bool {
+pub(crate) fn may_be_erased(trust: &Trust, created: Timestamp, now: Timestamp) -> bool {
     let mut all_parameters =
         (0..=trust.view().epoch()).filter_map(|epoch| Some(trust.view_of(epoch)?.parameters()));
     all_parameters.any(|parameters| is_erasable(created, parameters.retention, now.plus(parameters.skew)))

@@ -34,7 +34,7 @@ use crate::messages::signer::{SignerError, signed_by};
 
 /// Why a message is not evidence of a rollback.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("{0}")]
     Malformed(#[from] cose::Error),
     #[error(transparent)]
@@ -64,14 +64,6 @@ impl SignedMessageWithCounter {
         Ok(Self::Acknowledgement(Signed::parse(bytes)?))
     }
 
-    pub fn bytes(&self) -> &[u8] {
-        match self {
-            Self::Vote(signed) => signed.bytes(),
-            Self::Statement(signed) => signed.bytes(),
-            Self::Acknowledgement(signed) => signed.bytes(),
-        }
-    }
-
     /// The signature counter: the message's position among all that its signer has signed in this epoch.
     pub fn signature_number(&self) -> u64 {
         match self {
@@ -82,7 +74,7 @@ impl SignedMessageWithCounter {
     }
 
     /// The claimed signer.
-    pub fn signer(&self) -> KeyId {
+    pub(crate) fn signer(&self) -> KeyId {
         match self {
             Self::Vote(signed) => *signed.signer(),
             Self::Statement(signed) => *signed.signer(),
@@ -91,7 +83,7 @@ impl SignedMessageWithCounter {
     }
 
     /// Verifies that `member` signed the message in this view's epoch, and returns its signature counter.
-    pub fn check(&self, view: &View, member: KeyId) -> Result<u64, Error> {
+    pub(crate) fn check(&self, view: &View, member: KeyId) -> Result<u64, Error> {
         let found = self.signer();
         if found != member {
             return Err(Error::Signer { expected: member, found });

@@ -55,7 +55,7 @@ type Ranking<'a> = dyn Fn(&Signed<RoundChangeStatement>) -> (std::cmp::Reverse<u
 ///
 /// The choice of statements matters: a receipt that only a few saw, or a slow or fast clock, must not displace a
 /// statement that would decide.
-pub fn assemble(
+pub(crate) fn assemble(
     view: &View,
     exchange: ExchangeId,
     last_round: VotingRound,

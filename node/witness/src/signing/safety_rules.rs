@@ -160,7 +160,7 @@ impl RefusalToSign {
 ///
 /// `n - f` members must have answered, including this one. Waiting for more is impossible, because `f` may be down or
 /// Byzantine.
-pub fn check_rollback(own_counter: u64, reported_counters: &[u64], quorum: Quorum) -> SigningState {
+pub(crate) fn check_rollback(own_counter: u64, reported_counters: &[u64], quorum: Quorum) -> SigningState {
     let highest_counter = reported_counters.iter().copied().max().unwrap_or(0);
     if highest_counter > own_counter {
         return SigningState::RolledBack { own_counter, reported_counter: highest_counter };
@@ -282,7 +282,7 @@ pub fn may_vote_on_inherited(
 
 /// Whether the verifier accepts the time of this leaf, for terms that expire at `expires`. The ledger checks everything
 /// else that a proof needs, but repeats an inherited leaf with whatever time it has.
-pub fn check_provable(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<(), RefusalToSign> {
+pub(crate) fn check_provable(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<(), RefusalToSign> {
     let Leaf { verdict, time, .. } = *leaf;
     let is_valid = match verdict {
         Verdict::Released => time < expires,
@@ -294,7 +294,7 @@ pub fn check_provable(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<()
 
 /// Whether this server may vote for a later round's new leaf when its clock reads `clock`. If just `f + 1` statements
 /// report a receipt, the latest of them dates the leaf, and that one may be Byzantine.
-pub fn check_not_postdated(leaf: &Leaf, clock: Timestamp, skew: Span) -> Result<(), RefusalToSign> {
+pub(crate) fn check_not_postdated(leaf: &Leaf, clock: Timestamp, skew: Span) -> Result<(), RefusalToSign> {
     let time = leaf.time;
     if time > clock.plus(skew) { Err(RefusalToSign::Postdated { time, clock, skew }) } else { Ok(()) }
 }
@@ -378,7 +378,7 @@ pub struct ReasonsToRetryVoting {
 
 impl ReasonsToRetryVoting {
     /// Evaluates `evidence` at time `clock`, for an exchange that expires at `expires`.
-    pub fn of(
+    pub(crate) fn of(
         view: &View,
         expires: Timestamp,
         evidence: &[ClientCommand],
@@ -416,7 +416,7 @@ impl ReasonsToRetryVoting {
 /// The time to report for a receipt first seen at `seen_at`, for terms created at `created`. If the receipt arrived in
 /// an entry and the local clock is slow, `seen_at` can precede `created` by more than the skew, and a leaf with such a
 /// time would be invalid.
-pub fn reportable_receipt_time(seen_at: Timestamp, created: Timestamp, skew: Span) -> Timestamp {
+pub(crate) fn reportable_receipt_time(seen_at: Timestamp, created: Timestamp, skew: Span) -> Timestamp {
     let earliest = created.millis().saturating_sub(skew.millis());
     Timestamp::from_millis(earliest).map_or(seen_at, |earliest| seen_at.max(earliest))
 }
@@ -430,7 +430,10 @@ pub(crate) fn round_in_epoch(certificate: Option<&QuorumCertificate>, view: &Vie
 
 /// Whether a statement for `round` can report this server's highest quorum certificate of this epoch. The others could
 /// not parse it otherwise.
-pub fn may_report(certified_round: Option<VotingRound>, round: VotingRound) -> Result<(), RefusalToSign> {
+pub(crate) fn may_report(
+    certified_round: Option<VotingRound>,
+    round: VotingRound,
+) -> Result<(), RefusalToSign> {
     match certified_round.filter(|certified| *certified >= round) {
         Some(certified) => Err(RefusalToSign::Superseded { certified, requested: round }),
         None => Ok(()),

@@ -72,7 +72,7 @@ impl VoteBitmap {
         self.len() == 0
     }
 
-    pub fn covers(&self, other: &Self) -> bool {
+    pub(crate) fn covers(&self, other: &Self) -> bool {
         (0..other.0.len() * 8).all(|leaf_index| !other.contains(leaf_index) || self.contains(leaf_index))
     }
 }
@@ -107,7 +107,7 @@ pub enum InvalidVoteReason {
 impl InvalidVoteReason {
     /// Whether the message belongs to another cluster or view. No honest member sends such a message, and its signature
     /// was not checked.
-    pub fn is_foreign(&self) -> bool {
+    pub(crate) fn is_foreign(&self) -> bool {
         matches!(self, Self::Signer(problem) if !matches!(problem, SignerError::Signature(_)))
     }
 }
@@ -192,7 +192,7 @@ impl Tally {
     }
 
     /// The index of the leaf for this recorded outcome; `None` if this block does not have that leaf there.
-    pub fn leaf_index_of(&self, outcome: &RecordedMailOutcome) -> Option<usize> {
+    pub(crate) fn leaf_index_of(&self, outcome: &RecordedMailOutcome) -> Option<usize> {
         let leaf_index = outcome.leaf_index as usize;
         let leaf = self.block.leaves.get(leaf_index).filter(|_| self.block.sequence == outcome.sequence)?;
         let found = (leaf.exchange, leaf.round, leaf.verdict);
@@ -270,14 +270,14 @@ impl Tally {
     }
 
     /// Counts this member's own vote, which it has just signed.
-    pub fn add_own(&mut self, view: &View, counted_vote: CountedVote) {
+    pub(crate) fn add_own(&mut self, view: &View, counted_vote: CountedVote) {
         if let Some((member_index, _)) = view.member_by_key(*counted_vote.vote.signer()) {
             self.votes.insert(member_index, counted_vote);
         }
     }
 
     /// Restores stored votes, in the order of [`Self::votes_with_replaced`], without verifying them again.
-    pub fn restore(&mut self, view: &View, stored_votes: Vec<CountedVote>) {
+    pub(crate) fn restore(&mut self, view: &View, stored_votes: Vec<CountedVote>) {
         for counted_vote in stored_votes {
             if let Some((member_index, _)) = view.member_by_key(*counted_vote.vote.signer()) {
                 self.insert_vote(member_index, counted_vote);
@@ -287,7 +287,7 @@ impl Tally {
     }
 
     /// Restores stored acknowledgements, grouped by leaf index.
-    pub fn restore_acknowledgements(
+    pub(crate) fn restore_acknowledgements(
         &mut self,
         view: &View,
         by_leaf: Vec<(usize, Vec<Signed<QuorumCertificateAck>>)>,
@@ -302,14 +302,14 @@ impl Tally {
     }
 
     /// All leaves that a quorum has voted for, if any of their certificates is not stored yet.
-    pub fn unstored_certificates(&self, view: &View) -> Option<VoteBitmap> {
+    pub(crate) fn unstored_certificates(&self, view: &View) -> Option<VoteBitmap> {
         let certified = self.certified(view);
         (!self.stored_certificates.covers(&certified)).then_some(certified)
     }
 
     /// Marks the certificates of these leaves as stored, with the votes of `synced_tally`. Returns the newly stored
     /// leaves.
-    pub fn mark_certificates_stored(
+    pub(crate) fn mark_certificates_stored(
         &mut self,
         synced_tally: Self,
         certified_leaves: VoteBitmap,
@@ -342,7 +342,7 @@ impl Tally {
     }
 
     /// Whether everything that a share requires is stored, for every leaf that has not been superseded.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.pending_leaves().next().is_none()
     }
 
@@ -355,7 +355,7 @@ impl Tally {
     }
 
     /// The leaves that lack a certificate or acknowledgements, and have not been superseded.
-    pub fn pending_leaves(&self) -> impl Iterator<Item = &Leaf> {
+    pub(crate) fn pending_leaves(&self) -> impl Iterator<Item = &Leaf> {
         let is_pending = |leaf_index: &usize| {
             !self.superseded.contains(*leaf_index) && self.releasable_leaf(*leaf_index).is_none()
         };
@@ -364,7 +364,7 @@ impl Tally {
     }
 
     /// The leaves of later rounds whose certificates are stored, but not yet a quorum's acknowledgements.
-    pub fn unacknowledged_leaves(&self) -> impl Iterator<Item = (usize, &Leaf)> {
+    pub(crate) fn unacknowledged_leaves(&self) -> impl Iterator<Item = (usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(|(leaf_index, leaf)| {
             leaf.round > VotingRound::FIRST
@@ -374,17 +374,17 @@ impl Tally {
     }
 
     /// Whether a leaf that has not been superseded is waiting for acknowledgements.
-    pub fn lacks_acknowledgements(&self) -> bool {
+    pub(crate) fn lacks_acknowledgements(&self) -> bool {
         self.unacknowledged_leaves().any(|(leaf_index, _)| !self.superseded.contains(leaf_index))
     }
 
     /// Marks the leaf at `leaf_index` as superseded by a later round of its exchange.
-    pub fn supersede(&mut self, leaf_index: usize) {
+    pub(crate) fn supersede(&mut self, leaf_index: usize) {
         self.superseded.insert(leaf_index);
     }
 
     /// Counts an acknowledgement. Returns the index of its leaf, or `None` for a duplicate.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &mut self,
         view: &View,
         signed: Signed<QuorumCertificateAck>,
@@ -418,7 +418,7 @@ impl Tally {
         self.acknowledgements.values().flat_map(BTreeMap::values)
     }
 
-    pub fn stored_acknowledgement_count(&self, leaf_index: usize) -> usize {
+    pub(crate) fn stored_acknowledgement_count(&self, leaf_index: usize) -> usize {
         if self.stored_acknowledgements.contains(leaf_index) {
             self.acknowledgements(leaf_index).count()
         } else {
@@ -427,7 +427,7 @@ impl Tally {
     }
 
     /// Marks the acknowledgements of the leaf at `leaf_index` as stored, if they form a quorum.
-    pub fn mark_acknowledgements_stored(&mut self, view: &View, leaf_index: usize) {
+    pub(crate) fn mark_acknowledgements_stored(&mut self, view: &View, leaf_index: usize) {
         if self.acknowledgements(leaf_index).count() >= view.quorum().q() {
             self.stored_acknowledgements.insert(leaf_index);
         }
@@ -453,7 +453,7 @@ impl Tally {
     }
 
     /// Whether a quorum has signed exactly the log that ends with this block.
-    pub fn is_checkpointed(&self, view: &View) -> bool {
+    pub(crate) fn is_checkpointed(&self, view: &View) -> bool {
         let votes_for_log =
             self.votes.values().filter(|counted_vote| self.names_this_log(counted_vote.vote.payload()));
         votes_for_log.count() >= view.quorum().q()
@@ -465,7 +465,7 @@ impl Tally {
     }
 
     /// The votes for the leaf at `leaf_index`, each with the proof that its ballot has the leaf.
-    pub fn verdict_votes(&self, leaf_index: usize) -> Vec<VerdictVote> {
+    pub(crate) fn verdict_votes(&self, leaf_index: usize) -> Vec<VerdictVote> {
         let Some(leaf) = self.block.leaves.get(leaf_index) else { return Vec::new() };
         let votes_for_leaf =
             self.votes.values().filter(|counted_vote| counted_vote.leaves.contains(leaf_index));
@@ -477,7 +477,7 @@ impl Tally {
     }
 
     /// The indexes of the members whose votes are missing.
-    pub fn missing_voters(&self, view: &View) -> Vec<u16> {
+    pub(crate) fn missing_voters(&self, view: &View) -> Vec<u16> {
         (0..view.quorum().n() as u16).filter(|member_index| !self.votes.contains_key(member_index)).collect()
     }
 
@@ -495,7 +495,7 @@ impl Tally {
     }
 
     /// The certificate of the leaf at `leaf_index`, with exactly `q` votes, if a quorum voted for it.
-    pub fn certificate(&self, view: &View, leaf_index: usize) -> Option<QuorumCertificate> {
+    pub(crate) fn certificate(&self, view: &View, leaf_index: usize) -> Option<QuorumCertificate> {
         let leaf = *self.block.leaves.get(leaf_index)?;
         let q = view.quorum().q();
         let mut votes = Vec::with_capacity(q);

@@ -122,7 +122,7 @@ impl Incoming {
 
     /// Accepts connections from several listeners, which may be added while it runs. Peers that `is_known_peer`
     /// recognizes have reserved connection slots.
-    pub fn of_listeners(
+    pub(crate) fn of_listeners(
         listeners: impl Stream<Item = TcpListener> + Send + 'static,
         config: Arc<ArcSwap<ServerConfig>>,
         options: IncomingOptions,

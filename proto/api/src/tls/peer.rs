@@ -111,7 +111,8 @@ impl PeerCertificate {
     }
 
     /// The signed statement that binds the TLS key to an identity key.
-    pub const fn binding(&self) -> &Signed<TlsKeyBinding> {
+    #[cfg(test)]
+    pub(crate) const fn binding(&self) -> &Signed<TlsKeyBinding> {
         &self.binding
     }
 }

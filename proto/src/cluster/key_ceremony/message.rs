@@ -203,12 +203,12 @@ pub struct KeyShareProof {
 }
 
 /// SHA-256("fairpost/dealings/v1" ‖ digests): what a [`ShareCheckReport`] is about.
-pub fn digest_of_dealings(digests: &[Digest]) -> Digest {
+pub(crate) fn digest_of_dealings(digests: &[Digest]) -> Digest {
     digest_of(b"fairpost/dealings/v1", digests)
 }
 
 /// SHA-256("fairpost/qualified-set/v1" ‖ digests): what [`AcceptedDealersVote`] signs.
-pub fn digest_of_set(digests: &[Digest]) -> Digest {
+pub(crate) fn digest_of_set(digests: &[Digest]) -> Digest {
     digest_of(b"fairpost/qualified-set/v1", digests)
 }
 

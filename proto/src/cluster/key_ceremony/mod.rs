@@ -80,7 +80,7 @@ use attempt::Attempt;
 pub use member::{Action, MemberError};
 pub use message::{
     AcceptedDealersVote, AttemptContext, BeginAttempt, DisputedShareReveal, JoinAttempt, KeyShareDealing,
-    KeyShareProof, Kind, Message, ShareCheckReport, digest_of_dealings, digest_of_set,
+    KeyShareProof, Kind, Message, ShareCheckReport,
 };
 use plan::{GeneratedKey, KeyGenerationPlan};
 pub use progress::{

@@ -101,11 +101,6 @@ impl Resharing {
         self.0.next_actions(identity, share, secrets, rng)
     }
 
-    /// The indices of the members that take part in the running attempt.
-    pub fn participants(&self) -> &[u16] {
-        self.0.participants()
-    }
-
     /// The resharing's progress, for display to operators.
     pub fn progress(&self) -> KeyGenerationProgress {
         self.0.progress()
@@ -295,11 +290,6 @@ impl ResharingTranscript {
     /// The change and its approvals.
     pub const fn change(&self) -> &ApprovedChange {
         &self.change
-    }
-
-    /// The messages, in the log's order.
-    pub fn messages(&self) -> &[Message] {
-        &self.messages
     }
 
     /// Its canonical encoding.

@@ -61,11 +61,6 @@ impl MemberSecrets {
         Self { is_resharing, attempt, begin_message_digest, seed, sent_messages, share: None }
     }
 
-    /// The attempt that it is for.
-    pub const fn attempt(&self) -> u32 {
-        self.attempt
-    }
-
     /// Whether these secrets are for this proposal or change, according to the stored join message.
     pub fn is_about(&self, proposal: Digest) -> bool {
         self.sent_join_message().is_some_and(|join| join.payload().context.proposal == proposal)

@@ -74,7 +74,7 @@ impl From<der::Error> for CrlError {
 
 impl Anchor {
     /// The largest revocation list that is read, in bytes.
-    pub const MAX_CRL_BYTES: usize = 65_535;
+    pub(crate) const MAX_CRL_BYTES: usize = 65_535;
 
     /// Checks that the revocation list of this CA, the issuer of the certificate, revokes it permanently. Both are DER.
     ///

@@ -48,7 +48,8 @@ pub fn inspect<R: Read>(body: R, protocol: Protocol, exchange: ExchangeId) -> Re
 
 impl Stanza {
     /// The protocol variant of the stanza.
-    pub const fn protocol(&self) -> Protocol {
+    #[cfg(test)]
+    pub(crate) const fn protocol(&self) -> Protocol {
         match self.body {
             Body::Cmp1 { .. } => Protocol::Cmp1,
             Body::Cmp2 { .. } => Protocol::Cmp2,
@@ -56,12 +57,13 @@ impl Stanza {
     }
 
     /// The exchange that it is for.
-    pub const fn exchange(&self) -> ExchangeId {
+    #[cfg(test)]
+    pub(crate) const fn exchange(&self) -> ExchangeId {
         self.exchange
     }
 
     /// SHA-256 of the lock. In CMP2 the lock is encrypted, so this is the digest that the age header states.
-    pub fn lock_digest(&self) -> Digest {
+    pub(crate) fn lock_digest(&self) -> Digest {
         match &self.body {
             Body::Cmp1 { lock } => lock.digest(),
             Body::Cmp2 { lock_digest: digest, .. } => *digest,
@@ -73,7 +75,7 @@ impl Stanza {
     /// # Errors
     ///
     /// [`Error::NotInTheOpen`] in CMP2, where the lock is encrypted to the parties.
-    pub fn lock_in_the_open(&self) -> Result<EncryptedFileKey, Error> {
+    pub(crate) fn lock_in_the_open(&self) -> Result<EncryptedFileKey, Error> {
         match &self.body {
             Body::Cmp1 { lock } => Ok(lock.clone()),
             Body::Cmp2 { .. } => Err(Error::NotInTheOpen),

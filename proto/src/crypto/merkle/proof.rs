@@ -1,6 +1,6 @@
-//! Proofs and their verification: of the inclusion of a leaf, and of the consistency of two trees.
+//! Inclusion proofs and their verification.
 
-use super::{Error, check_size, check_sizes, node_hash};
+use super::{Error, check_size, node_hash};
 use crate::encoding::ids::Digest;
 
 /// A proof that a leaf is in a tree: the path from the leaf to the root.
@@ -30,52 +30,6 @@ impl InclusionProof {
             Side::Right => node_hash(&node, sibling),
         });
         check_root(root, found)
-    }
-}
-
-/// A proof that a tree is an append-only extension of another.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConsistencyProof {
-    /// How many leaves the older tree has, at least 1.
-    pub old_size: u64,
-    /// How many leaves the newer tree has.
-    pub new_size: u64,
-    /// The hashes from which both roots can be computed; none if the sizes are equal.
-    pub path: Vec<Digest>,
-}
-
-impl ConsistencyProof {
-    /// Verifies that the tree with root `new_root` begins with the leaves of the tree with root `old_root`, at this
-    /// proof's sizes (RFC 9162 §2.1.4.2).
-    ///
-    /// Fails for an empty older tree ([`Error::FromEmpty`]): it needs no proof.
-    pub fn verify(&self, old_root: &Digest, new_root: &Digest) -> Result<(), Error> {
-        let Self { old_size: old, new_size: new, ref path } = *self;
-        check_sizes(old, new)?;
-        if old == new {
-            check_length(0, path)?;
-            return check_root(new_root, *old_root);
-        }
-        // The path climbs from the last perfect subtree of the old tree. The verifier holds its hash already if it is
-        // the whole old tree; otherwise it is the first of the path.
-        let level = old.trailing_zeros();
-        let (index, size) = ((old - 1) >> level, ((new - 1) >> level) + 1);
-        let (expected, is_old_tree_perfect) = (path_length(index, size), old.is_power_of_two());
-        check_length(if is_old_tree_perfect { expected } else { expected + 1 }, path)?;
-        let mut hashes = path.iter();
-        let start = if is_old_tree_perfect { Some(old_root) } else { hashes.next() };
-        // This cannot fail, because the path's length was checked.
-        let Some(start) = start else { return Err(Error::PathLength { expected, found: path.len() }) };
-        let mut path_to_root = PathToRoot::new(index, size);
-        let (found_old, found_new) =
-            hashes.fold((*start, *start), |(old, new), sibling| match path_to_root.step() {
-                Side::Left => (node_hash(sibling, &old), node_hash(sibling, &new)),
-                Side::Right => (old, node_hash(&new, sibling)),
-            });
-        if found_old != *old_root {
-            return Err(Error::OldRoot { expected: *old_root, found: found_old });
-        }
-        check_root(new_root, found_new)
     }
 }
 

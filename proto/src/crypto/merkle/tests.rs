@@ -73,9 +73,6 @@ fn the_published_reference_tree_has_its_published_roots() {
             for (index, leaf) in (0..).zip(tree) {
                 inclusion(tree, index).unwrap().verify(leaf, &published).unwrap();
             }
-            for old in 1..=size {
-                consistency(tree, old as u64).unwrap().verify(&root(&tree[..old]), &published).unwrap();
-            }
         }
     }
 }
@@ -113,15 +110,6 @@ fn inclusion_is_proved_as_in_the_vectors() {
 }
 
 #[test]
-fn consistency_is_proved_as_in_the_vectors() {
-    for vector in load("merkle/consistency.json") {
-        let (old_size, new_size) = (number(&vector, "old_size"), number(&vector, "new_size"));
-        let proof = ConsistencyProof { old_size, new_size, path: digests(&vector, "path") };
-        vector.check(proof.verify(&digest(&vector, "old_root"), &digest(&vector, "new_root")));
-    }
-}
-
-#[test]
 fn all_builders_agree() {
     compare_builders(70);
 }
@@ -148,11 +136,6 @@ fn compare_builders(max_size: u64) {
             assert_eq!(inclusion(prefix, index).as_ref(), Ok(&proof));
             assert_eq!(proof.verify(&all[index as usize], &tree), Ok(()));
         }
-        for old in 1..=size {
-            let proof = consistency_from(&log, old, size).unwrap();
-            assert_eq!(consistency(prefix, old).as_ref(), Ok(&proof));
-            assert_eq!(proof.verify(&root(&all[..old as usize]), &tree), Ok(()));
-        }
         if let Some(leaf) = all.get(size as usize) {
             frontier.push(*leaf);
         }
@@ -175,12 +158,9 @@ fn no_proof_is_built_for_missing_leaves() {
     let all = leaves(5);
     assert_eq!(inclusion(&all, 5), Err(Error::IndexBeyondSize { index: 5, size: 5 }));
     assert_eq!(inclusion(&[], 0), Err(Error::IndexBeyondSize { index: 0, size: 0 }));
-    assert_eq!(consistency(&all, 6), Err(Error::Shrunk { old: 6, new: 5 }));
-    assert_eq!(consistency(&all, 0), Err(Error::FromEmpty { new: 5 }));
     assert_eq!(root_from(all.as_slice(), 6), Err(Error::Missing { level: 1, index: 2 }));
     assert_eq!(MerkleFrontier::at(all.as_slice(), 6), Err(Error::Missing { level: 1, index: 2 }));
     assert_eq!(inclusion_from(all.as_slice(), 6, 0), Err(Error::Missing { level: 1, index: 2 }));
-    assert_eq!(consistency_from(all.as_slice(), 4, 6), Err(Error::Missing { level: 1, index: 2 }));
     for node in [(64, 0), (255, 0), (63, 2), (1, u64::MAX), (0, u64::MAX), (0, 5), (3, 0)] {
         assert_eq!(all.node(node.0, node.1), None, "{node:?}");
     }
@@ -192,11 +172,8 @@ fn sizes_beyond_the_limit_are_refused() {
     let expected = Error::TooLarge { most: MAX_SIZE, found: too_large };
     assert_eq!(root_from(&log, too_large).as_ref(), Err(&expected));
     assert_eq!(inclusion_from(&log, too_large, 0).as_ref(), Err(&expected));
-    assert_eq!(consistency_from(&log, 1, too_large).as_ref(), Err(&expected));
     let hash = empty_root();
     let proof = InclusionProof { tree_size: too_large, leaf_index: 0, path: vec![hash; 64] };
-    assert_eq!(proof.verify(&hash, &hash).as_ref(), Err(&expected));
-    let proof = ConsistencyProof { old_size: 1, new_size: too_large, path: vec![hash; 64] };
     assert_eq!(proof.verify(&hash, &hash).as_ref(), Err(&expected));
 }
 
@@ -216,17 +193,6 @@ proptest! {
             let path_index = path_index.index(proof.path.len());
             changed.path[path_index] = flip(&proof.path[path_index], bit);
             prop_assert!(changed.verify(leaf, &tree).is_err());
-        }
-
-        let proof = consistency(&all, index as u64 + 1).unwrap();
-        let old_tree = root(&all[..=index]);
-        prop_assert!(proof.verify(&flip(&old_tree, bit), &tree).is_err());
-        prop_assert!(proof.verify(&old_tree, &flip(&tree, bit)).is_err());
-        if !proof.path.is_empty() {
-            let mut changed = proof.clone();
-            let path_index = path_index.index(proof.path.len());
-            changed.path[path_index] = flip(&proof.path[path_index], bit);
-            prop_assert!(changed.verify(&old_tree, &tree).is_err());
         }
     }
 
@@ -260,25 +226,16 @@ proptest! {
         other.path.resize(length, empty_root());
         let outcome = other.verify(&all[index], &root(&all));
         prop_assert_eq!(outcome == Err(Error::PathLength { expected, found: length }), expected != length);
-
-        let proof = consistency(&all, index as u64 + 1).unwrap();
-        let (expected, mut other) = (proof.path.len(), proof.clone());
-        other.path.resize(length, empty_root());
-        let outcome = other.verify(&root(&all[..=index]), &root(&all));
-        prop_assert_eq!(outcome == Err(Error::PathLength { expected, found: length }), expected != length);
     }
 
     #[test]
     fn proofs_in_the_largest_trees_never_panic(
-        sizes in any::<[u64; 3]>(), shift in 0u32..64, length in 0usize..70, root in any::<[u8; 32]>(),
+        sizes in any::<[u64; 2]>(), shift in 0u32..64, length in 0usize..70, root in any::<[u8; 32]>(),
     ) {
-        let [tree_size, leaf_index, old_size] = sizes.map(|size| size >> shift);
+        let [tree_size, leaf_index] = sizes.map(|size| size >> shift);
         let (hash, path) = (Digest::new(root), vec![Digest::new(root); length]);
-        let inclusion = InclusionProof { tree_size, leaf_index, path: path.clone() };
+        let inclusion = InclusionProof { tree_size, leaf_index, path };
         prop_assert_eq!(inclusion.verify(&hash, &hash).is_ok(), tree_size == 1 && leaf_index == 0 && length == 0);
-        let consistency = ConsistencyProof { old_size, new_size: tree_size, path };
-        let same = old_size == tree_size && (1..=MAX_SIZE).contains(&old_size);
-        prop_assert_eq!(consistency.verify(&hash, &hash).is_ok(), same && length == 0);
     }
 }
 

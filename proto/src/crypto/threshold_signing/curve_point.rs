@@ -131,7 +131,7 @@ pub struct SignatureShare(pub(super) G2Affine);
 
 impl SignatureShare {
     /// Its length in bytes.
-    pub const SIZE: usize = 192;
+    pub(crate) const SIZE: usize = 192;
 
     /// Reads it from its uncompressed encoding.
     ///

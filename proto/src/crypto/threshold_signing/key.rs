@@ -83,7 +83,7 @@ impl PolynomialCommitment {
     }
 
     /// The number of shares required for a token.
-    pub fn threshold(&self) -> usize {
+    pub(crate) fn threshold(&self) -> usize {
         self.0.len()
     }
 

@@ -51,7 +51,8 @@ pub use key::{KeyShare, PolynomialCommitment, deal};
 pub use message::Message;
 pub(crate) use resharing::interpolate;
 pub use resharing::{reshared_commitment, reshared_share};
-pub use secret_sharing::{BivariateCommitment, Polynomial, PolynomialRow, sum_of_commitments, sum_of_rows};
+pub use secret_sharing::{BivariateCommitment, Polynomial, PolynomialRow};
+pub(crate) use secret_sharing::{sum_of_commitments, sum_of_rows};
 
 /// The ciphersuite's domain separation tag.
 pub(crate) const CIPHERSUITE: &[u8] = b"BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_";

@@ -123,7 +123,7 @@ impl PolynomialRow {
     }
 
     /// Its encoding.
-    pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
+    pub(crate) fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         Zeroizing::new(self.0.to_bytes())
     }
 }
@@ -137,7 +137,7 @@ pub struct BivariateCommitment {
 
 impl BivariateCommitment {
     /// The length of a commitment for threshold `q`.
-    pub const fn size(q: usize) -> usize {
+    pub(crate) const fn size(q: usize) -> usize {
         q * (q + 1) / 2 * PublicKey::SIZE
     }
 
@@ -146,7 +146,7 @@ impl BivariateCommitment {
     /// # Errors
     ///
     /// [`Error::Length`] if no threshold from 1 to 64 has this many points, and those of [`PublicKey::parse`] for each.
-    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let (label, found) = ("dealing's commitment", bytes.len());
         let q = (1..=Quorum::MAX_SERVERS).find(|q| Self::size(*q) >= found).unwrap_or(Quorum::MAX_SERVERS);
         let expected = Self::size(q);
@@ -158,17 +158,17 @@ impl BivariateCommitment {
     }
 
     /// Its encoding.
-    pub fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         encode(&self.points)
     }
 
     /// The number of shares of the resulting key that a token requires.
-    pub const fn threshold(&self) -> usize {
+    pub(crate) const fn threshold(&self) -> usize {
         self.q
     }
 
     /// The commitment to the constant term. In a resharing, this is the public key of the dealer's old share.
-    pub fn constant(&self) -> SharePublicKey {
+    pub(crate) fn constant(&self) -> SharePublicKey {
         SharePublicKey(self.coefficient(0, 0))
     }
 
@@ -196,7 +196,7 @@ impl BivariateCommitment {
 ///
 /// [`Error::Threshold`] if there are none or their thresholds differ; [`Error::Identity`] if they cancel out, which no
 /// dealer can cause as long as one other dealer is honest.
-pub fn sum_of_commitments(dealings: &[&BivariateCommitment]) -> Result<PolynomialCommitment, Error> {
+pub(crate) fn sum_of_commitments(dealings: &[&BivariateCommitment]) -> Result<PolynomialCommitment, Error> {
     let q = dealings.first().map_or(0, |first| first.q);
     if let Some(other) = dealings.iter().find(|dealing| dealing.q != q) {
         return Err(Error::Threshold { q: other.q, n: q });
@@ -216,7 +216,7 @@ pub fn sum_of_commitments(dealings: &[&BivariateCommitment]) -> Result<Polynomia
 /// # Errors
 ///
 /// [`Error::Scalar`] if they cancel out, as for [`sum_of_commitments`].
-pub fn sum_of_rows(rows: &[PolynomialRow]) -> Result<KeyShare, Error> {
+pub(crate) fn sum_of_rows(rows: &[PolynomialRow]) -> Result<KeyShare, Error> {
     let share: Fr = rows.iter().map(|row| row.0.evaluate(0_u64)).sum();
     KeyShare::from_bytes(&Zeroizing::new(share.to_bytes_be()))
 }

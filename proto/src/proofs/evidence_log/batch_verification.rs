@@ -7,8 +7,6 @@ use rand::{CryptoRng, RngCore};
 use crate::crypto::threshold_signing::{Message, PublicKey, Token};
 use crate::encoding::ids::{ClusterId, ExchangeId, Verdict};
 
-const BATCH_SIZE: usize = 128;
-
 /// The number of a log, and the index of a leaf in it.
 type TokenLocation = (usize, u64);
 
@@ -49,11 +47,6 @@ impl PendingSignatures {
             Some((.., locations)) => locations.push((log, index)),
             None => self.pending_tokens.push((exchange, verdict, token, vec![(log, index)])),
         }
-    }
-
-    /// Whether the batch is full.
-    pub fn is_due(&self) -> bool {
-        self.pending_tokens.len() >= BATCH_SIZE
     }
 
     /// Verifies all pending tokens, and returns the invalid ones.
@@ -111,18 +104,17 @@ mod tests {
     use crate::crypto::threshold_signing::{combine, deal};
 
     #[test]
-    fn only_distinct_tokens_fill_a_batch() {
+    fn a_token_of_several_logs_is_queued_once() {
         let (commitment, shares) = deal(1, 1, &mut ChaCha20Rng::seed_from_u64(7)).unwrap();
         let cluster = ClusterId::new([1; 32]);
         let share = shares[0].sign(&Message::released(cluster, ExchangeId::new([0; 32])));
         let token = combine(1, &[(0, share)]).unwrap();
         let mut batch = PendingSignatures::new(cluster, commitment.public_key());
-        for index in 0..BATCH_SIZE as u8 {
-            assert!(!batch.is_due(), "{index} tokens leave room");
+        for index in 0..3_u8 {
             for log in 0..2 {
                 batch.add(log, index.into(), ExchangeId::new([index; 32]), Verdict::Released, token);
             }
         }
-        assert!(batch.is_due());
+        assert_eq!(batch.pending_tokens.len(), 3);
     }
 }

@@ -45,7 +45,7 @@ pub use verdict::VerdictRecord;
 pub use verifier::Verifier;
 
 /// Key 0 of the header.
-pub const TAG: &str = "fairpost/evidence-log/v1";
+pub(crate) const TAG: &str = "fairpost/evidence-log/v1";
 
 /// The largest record that is written or read: an entry of 1,024 leaves with 64 votes has a third of that.
 pub const MAX_RECORD: usize = 1024 * 1024;

@@ -24,7 +24,7 @@ use fairpost_proto::leader_suspicion::Suspicion;
 use fairpost_proto::leader_transfer::Transfer;
 use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::mail_sealing::{self, SealingPublicKey};
-use fairpost_proto::merkle::{self, ConsistencyProof, InclusionProof, MerkleFrontier};
+use fairpost_proto::merkle::{self, InclusionProof, MerkleFrontier};
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::Proof;
 use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
@@ -729,20 +729,13 @@ fn merkle_proofs_survive_fuzzing() {
     let leaf = leaves[4];
     let mut frontier = MerkleFrontier::new();
     leaves.iter().for_each(|leaf| drop(frontier.push(*leaf)));
-    let places: &[&str] =
-        &["Merkle tree of", "the Merkle", "there is no leaf", "an empty tree", "the frontier"];
+    let places: &[&str] = &["Merkle tree of", "the Merkle", "there is no leaf", "the frontier"];
     run(vec![
         Target::new("inclusion-proof", move |bytes| {
             let (numbers, path) = numbers(bytes);
             InclusionProof { tree_size: numbers[0], leaf_index: numbers[1], path }.verify(&leaf, &root)
         })
         .seed(encode([inclusion.tree_size, inclusion.leaf_index, 0], &inclusion.path))
-        .places(places),
-        Target::new("consistency-proof", move |bytes| {
-            let (numbers, path) = numbers(bytes);
-            ConsistencyProof { old_size: numbers[0], new_size: numbers[1], path }.verify(&root, &root)
-        })
-        .seed(encode([7, 7, 0], &[]))
         .places(places),
         Target::new("frontier", |bytes| {
             let (numbers, path) = numbers(bytes);

@@ -84,20 +84,6 @@ pub struct Options {
     pub log: Arc<OnceLock<fs::File>>,
 }
 
-/// Runs the demo, with its files in `directory` if that is given. `print_line` receives the output for the user.
-///
-/// # Errors
-///
-/// When a component can't be started.
-pub async fn run(
-    directory: Option<PathBuf>,
-    mode: DemoMode,
-    print_line: impl Fn(&str),
-) -> anyhow::Result<()> {
-    let options = Options { folder: directory, ..Options::default() };
-    run_with(&options, mode, &print_line, |settings| print_line(&settings.exports())).await.map(drop)
-}
-
 /// Like [`run()`]. Calls `announce` when everything is ready, and returns the exit code of [`Options::command`].
 ///
 /// # Errors

@@ -57,7 +57,7 @@ pub struct Catalog {
 
 /// The texts of one language, with the time zone in which they show times. A clone is cheap.
 #[derive(Clone)]
-pub struct LocalizedTexts {
+pub(crate) struct LocalizedTexts {
     language: Arc<Language>,
     zone: TimeZone,
 }
@@ -79,7 +79,7 @@ impl Catalog {
     /// # Errors
     ///
     /// Names the file, and its syntax error or unknown variable.
-    pub fn open(directory: Option<&Path>, default: &str) -> anyhow::Result<Self> {
+    pub(crate) fn open(directory: Option<&Path>, default: &str) -> anyhow::Result<Self> {
         let mut provider_files = directory.map(read_directory).transpose()?.unwrap_or_default();
         let built_in = BUILT_IN_TEXTS
             .map(|(code, text)| (code.to_owned(), text, provider_files.remove(code).unwrap_or_default()));
@@ -97,19 +97,19 @@ impl Catalog {
     }
 
     /// The language of this code (BCP 47). `de-AT` is German, unless the provider has a file for it.
-    pub fn find(&self, code: &str) -> Option<&LocalizedTexts> {
+    pub(crate) fn find(&self, code: &str) -> Option<&LocalizedTexts> {
         let code = code.trim().replace('_', "-");
         let find_exact = |code: &str| self.iter().find(|texts| texts.code().eq_ignore_ascii_case(code));
         find_exact(&code).or_else(|| find_exact(code.split('-').next()?))
     }
 
     /// The language of this code, else the default.
-    pub fn get(&self, code: &str) -> &LocalizedTexts {
+    pub(crate) fn get(&self, code: &str) -> &LocalizedTexts {
         self.find(code).unwrap_or(&self.default)
     }
 
     /// The most preferred available language in an `Accept-Language` header (RFC 9110 §12.5.4).
-    pub fn accepted(&self, header: &str) -> Option<&LocalizedTexts> {
+    pub(crate) fn accepted(&self, header: &str) -> Option<&LocalizedTexts> {
         let with_weight = |item: &str| {
             let (code, parameters) = item.split_once(';').unwrap_or((item, ""));
             let weight = parameters.trim().strip_prefix("q=").and_then(|weight| weight.parse().ok());
@@ -120,7 +120,7 @@ impl Catalog {
     }
 
     /// All languages, English first.
-    pub fn iter(&self) -> impl Iterator<Item = &LocalizedTexts> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &LocalizedTexts> {
         self.languages.iter()
     }
 }
@@ -141,18 +141,18 @@ impl fairpost_mime::mail_viewer::Texts for LocalizedTexts {
 
 impl LocalizedTexts {
     /// The language's code, such as `de`.
-    pub fn code(&self) -> &str {
+    pub(crate) fn code(&self) -> &str {
         &self.language.code
     }
 
     /// The same texts with times in this zone.
     #[must_use]
-    pub fn in_zone(&self, zone: &TimeZone) -> Self {
+    pub(crate) fn in_zone(&self, zone: &TimeZone) -> Self {
         Self { language: Arc::clone(&self.language), zone: zone.clone() }
     }
 
     /// The ids that this language lacks.
-    pub fn missing(&self) -> &[String] {
+    pub(crate) fn missing(&self) -> &[String] {
         &self.language.missing_ids
     }
 

@@ -56,15 +56,15 @@ use prepared::{AdmittedMail, Pending};
 pub(crate) use prepared::{CopySlots, PreparedMails};
 pub(crate) use preview::{Preview, preview};
 pub(crate) use quota::{check_quota, check_quota_for_all, quota_left};
-pub use rejection::{SmtpStatus, SubmissionRejection};
+pub(crate) use rejection::{SmtpStatus, SubmissionRejection};
 pub(crate) use sender_options::MISSING_NUMBER_MESSAGE;
-pub use sender_options::{MailOptionName, RequestedOptions};
+pub(crate) use sender_options::{MailOptionName, RequestedOptions};
 pub(crate) use sms_tag::SmsTag;
 use validation::ValidatedMail;
 
 /// A mail that a customer wants certified, for one recipient.
 #[derive(Debug)]
-pub struct SubmittedMail<M = Spool> {
+pub(crate) struct SubmittedMail<M = Spool> {
     /// The sender, who is already authenticated: by the login in Postfix, or by an API key.
     pub sender: Address,
     pub recipient: Address,
@@ -82,7 +82,7 @@ pub struct SubmittedMail<M = Spool> {
 
 impl<M> SubmittedMail<M> {
     /// A submission with default options.
-    pub fn new(sender: Address, recipient: Address, mail: M) -> Self {
+    pub(crate) fn new(sender: Address, recipient: Address, mail: M) -> Self {
         Self {
             sender,
             recipient,
@@ -96,12 +96,8 @@ impl<M> SubmittedMail<M> {
 }
 
 /// Seals and stores a submitted mail, and queues its delivery.
-///
-/// # Errors
-///
-/// A [`SubmissionRejection`], worded for the sender. If it [is temporary](SubmissionRejection::is_temporary), the same
-/// mail may be submitted again.
-pub async fn certify(
+#[cfg(test)]
+pub(crate) async fn certify(
     gateway: &Gateway,
     submission: SubmittedMail<impl Into<SpooledBuffer>>,
 ) -> Result<Mail, SubmissionRejection> {

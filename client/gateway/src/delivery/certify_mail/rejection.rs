@@ -11,7 +11,7 @@ use crate::services::customers::CaRevokedError;
 /// Why a mail was not certified. Nothing of it was stored.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum SubmissionRejection {
+pub(crate) enum SubmissionRejection {
     /// Its From field does not match the authenticated sender.
     #[error(
         "the From address of this mail is {}, but it was sent by {login}. Certified mail is signed in the name of \
@@ -146,7 +146,7 @@ pub enum SubmissionRejection {
 
 /// A status in SMTP (RFC 5321 §4.2) with its enhanced code (RFC 3463).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SmtpStatus {
+pub(crate) struct SmtpStatus {
     /// The reply code: 4xx for a temporary failure, 5xx for a permanent one.
     pub code: u16,
     /// Such as `5.7.1`.
@@ -155,7 +155,7 @@ pub struct SmtpStatus {
 
 impl SubmissionRejection {
     /// Its status in SMTP.
-    pub const fn status(&self) -> SmtpStatus {
+    pub(crate) const fn status(&self) -> SmtpStatus {
         let (code, enhanced) = match self {
             Self::From { .. }
             | Self::NoSender
@@ -180,7 +180,7 @@ impl SubmissionRejection {
     }
 
     /// Whether a retry may succeed.
-    pub const fn is_temporary(&self) -> bool {
+    pub(crate) const fn is_temporary(&self) -> bool {
         matches!(self, Self::Later(_))
     }
 }

@@ -28,7 +28,7 @@ pub(crate) const MISSING_NUMBER_MESSAGE: &str =
 /// The options that a sender requests. Those that are not set come from the mail's header, or else from the
 /// configuration.
 #[derive(Debug, Default)]
-pub struct RequestedOptions {
+pub(crate) struct RequestedOptions {
     /// Whether the gateway has put a missing Date or Message-ID in front of the mail.
     pub has_added_fields: bool,
     /// How many days the recipient has to accept.
@@ -63,7 +63,7 @@ pub struct RequestedOptions {
 
 /// An option's names in a mail's header and in the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MailOptionName {
+pub(crate) struct MailOptionName {
     /// The header field.
     pub header: &'static str,
     /// The API's field.

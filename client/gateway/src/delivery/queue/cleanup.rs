@@ -22,7 +22,7 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Removes what is past retention and encrypts what an earlier version stored in the clear: now, and then each hour.
-pub async fn work(gateway: &Arc<Gateway>) -> Infallible {
+pub(crate) async fn work(gateway: &Arc<Gateway>) -> Infallible {
     let mut retry_delay = MIN_RETRY_DELAY;
     loop {
         let result = Box::pin(run_cleanup(&gateway.current())).await;

@@ -27,7 +27,7 @@
 //! - A mail's final stage rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
 
 mod answer_notices;
-pub mod cleanup;
+pub(crate) mod cleanup;
 pub(crate) mod delays;
 pub(crate) mod deliver;
 mod follow_received;
@@ -118,7 +118,7 @@ impl RunningTasks {
 
 /// Leases and runs tasks until the gateway shuts down, and then finishes the running ones. `feed_watchdog` is called at
 /// least every 45 seconds while the loop is alive.
-pub async fn work(gateway: Arc<Gateway>, mut feed_watchdog: impl FnMut()) {
+pub(crate) async fn work(gateway: Arc<Gateway>, mut feed_watchdog: impl FnMut()) {
     let mut stopping = std::pin::pin!(gateway.stopping());
     let mut task_added = gateway.store.watch_tasks();
     let mut workers = JoinSet::new();

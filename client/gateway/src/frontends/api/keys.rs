@@ -26,12 +26,8 @@ const USE_RECORD_INTERVAL: fairpost::Span = fairpost::Span::from_seconds(3600);
 
 /// Creates a sending key for `owner`, which is an address or a domain. Also returns its secret, which is stored
 /// nowhere.
-///
-/// # Errors
-///
-/// When `owner` is not in a customer domain, `name` is empty, long or has control characters, or the database can't be
-/// written.
-pub async fn add(
+#[cfg(test)]
+pub(crate) async fn add(
     database: &Database,
     config: &Config,
     owner: &str,

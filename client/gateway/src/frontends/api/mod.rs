@@ -85,7 +85,7 @@ const MAX_CONCURRENT_BATCHES: usize = 8;
 /// # Errors
 ///
 /// When the port can't be served any more, or the database can't be written.
-pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+pub(crate) async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let router = router(Arc::clone(&gateway))?
         .layer(axum::middleware::map_response_with_state("api", crate::common::metrics::count_server_error));
     Ok(axum::serve(listener, router).with_graceful_shutdown(gateway.stopping()).await?)

@@ -56,7 +56,7 @@ use session::{ListenerKind, Session};
 /// # Errors
 ///
 /// When the port can't be served any more.
-pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+pub(crate) async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     if let Err(error) = LoginSecret::read(&LoginSecret::path(&gateway.config)) {
         let advice = login::repair_advice(&gateway.config);
         tracing::error!("Postfix can't log in, so all submissions will be deferred: {error:#}: {advice}");
@@ -69,7 +69,7 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 /// # Errors
 ///
 /// When the port can't be served any more.
-pub async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+pub(crate) async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     accept_connections(gateway, listener, ListenerKind::Inbound).await
 }
 
@@ -78,7 +78,7 @@ pub async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyh
 /// # Errors
 ///
 /// When the port can't be served any more.
-pub async fn serve_connector(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+pub(crate) async fn serve_connector(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     accept_connections(gateway, listener, ListenerKind::Connector).await
 }
 

@@ -46,7 +46,7 @@ const UNHEALTHY: (StatusCode, &str) =
 /// # Errors
 ///
 /// When the port can't be served any more.
-pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+pub(crate) async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let recorder = recorder()?;
     let router = router(&listener, get(health).with_state(Arc::clone(&gateway)))?;
     let serving = axum::serve(listener, router).with_graceful_shutdown(gateway.stopping());

@@ -70,7 +70,7 @@ use crate::services::confirmers;
 /// # Errors
 ///
 /// When `[pickup]` is missing, or its `url` is malformed.
-pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+pub(crate) async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let pickup = Pickup::new(gateway.clone(), Box::new(gateway.clone())).await?;
     tokio::spawn(opened_mails::close_idle(Arc::downgrade(&pickup)));
     let server = axum::serve(idle_timeout::IdleTimeoutListener(listener), router(pickup));

@@ -71,7 +71,7 @@ pub(crate) use session::open_for_demo;
 /// # Errors
 ///
 /// When `[portal]` is missing.
-pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+pub(crate) async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let counter =
         axum::middleware::map_response_with_state("portal", crate::common::metrics::count_server_error);
     let server = axum::serve(IdleTimeoutListener(listener), router(Arc::clone(&gateway))?.layer(counter));

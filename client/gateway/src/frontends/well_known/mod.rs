@@ -27,7 +27,7 @@ use local_recipients_file::LocalRecipients;
 /// # Errors
 ///
 /// When the port fails.
-pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+pub(crate) async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let stopping = gateway.stopping();
     Ok(serve_http(listener, router(gateway)).with_graceful_shutdown(stopping).await?)
 }

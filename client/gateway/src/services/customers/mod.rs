@@ -73,7 +73,7 @@ enum RenewalNeed {
 #[error(
     "the cluster has revoked the CA that certifies this provider's customers: the provider has to replace it"
 )]
-pub struct CaRevokedError;
+pub(crate) struct CaRevokedError;
 
 fn identity_issuer(
     config: &Config,
@@ -91,7 +91,7 @@ impl Customers {
     /// # Errors
     ///
     /// When this gateway accepts mails from customers, and the CA's files can't be read.
-    pub fn new(
+    pub(crate) fn new(
         config: &Config,
         store: Store,
         cipher: StorageCipher,
@@ -123,7 +123,7 @@ impl Customers {
     /// # Errors
     ///
     /// When the address is not in a customer domain, or the identity can't be certified or stored; [`CaRevokedError`].
-    pub async fn identity(&self, address: &Address) -> anyhow::Result<Arc<Identity>> {
+    pub(crate) async fn identity(&self, address: &Address) -> anyhow::Result<Arc<Identity>> {
         self.identity_at(address, fairpost::now()).await
     }
 
@@ -146,7 +146,7 @@ impl Customers {
     /// # Errors
     ///
     /// Those of [`Customers::identity`].
-    pub async fn existing(&self, address: &Address) -> anyhow::Result<Option<Arc<Identity>>> {
+    pub(crate) async fn existing(&self, address: &Address) -> anyhow::Result<Option<Arc<Identity>>> {
         self.existing_identity_at(address, fairpost::now()).await
     }
 
@@ -212,7 +212,11 @@ impl Customers {
     /// # Errors
     ///
     /// When the database can't be read, or no configured key decrypts an identity.
-    pub async fn with_key(&self, address: &Address, key: KeyId) -> anyhow::Result<Option<Arc<Identity>>> {
+    pub(crate) async fn with_key(
+        &self,
+        address: &Address,
+        key: KeyId,
+    ) -> anyhow::Result<Option<Arc<Identity>>> {
         for customer in self.store.customers_by_address(address).await? {
             let cache_entry = self.decrypt_cached(&customer.identity)?;
             let identity = Arc::clone(&cache_entry.identity);

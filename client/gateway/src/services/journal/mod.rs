@@ -82,7 +82,7 @@ impl Action {
 
     /// For backups and restores, which are needed most when the database fails. If it does, this says so on standard
     /// error, and only logs the entry.
-    pub async fn record_or_warn(mut self, database: Result<&Database, &anyhow::Error>) {
+    pub(crate) async fn record_or_warn(mut self, database: Result<&Database, &anyhow::Error>) {
         let cause = match database {
             Ok(database) => match Box::pin(self.record_command(database)).await {
                 Ok(()) => return,

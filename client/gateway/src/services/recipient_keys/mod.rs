@@ -60,7 +60,7 @@ impl RecipientKeyLookup {
     /// # Errors
     ///
     /// When a directory's address is malformed.
-    pub fn new(sources: &Sources, store: &Store) -> anyhow::Result<Self> {
+    pub(crate) fn new(sources: &Sources, store: &Store) -> anyhow::Result<Self> {
         Ok(Self {
             local: LocalPublicKeyDirectory::new(&sources.folder),
             remote: RemoteKeyDirectories::new(sources, store)?,
@@ -73,7 +73,7 @@ impl RecipientKeyLookup {
     /// # Errors
     ///
     /// When there may be a card that can't be fetched now: the mail has to wait.
-    pub async fn find(
+    pub(crate) async fn find(
         &self,
         recipient: &Address,
         is_trusted: impl Fn(&Card) -> bool,

@@ -40,7 +40,7 @@ pub(crate) use connection::{OutgoingMail, is_xforward_offer};
 use pace::RelayRateLimiter;
 use pool::Pool;
 pub(crate) use refusal::RelayFailure;
-pub use return_path::ReturnPath;
+pub(crate) use return_path::ReturnPath;
 use server::Server;
 pub(crate) use xforward::OriginalClient;
 
@@ -56,7 +56,7 @@ const RESET_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why Postfix did not accept a mail.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// A retry will not help.
     #[error("the SMTP server refused the mail permanently: {0}")]
     Permanent(String),
@@ -89,17 +89,18 @@ impl Relay {
     /// # Errors
     ///
     /// Names the key that is wrong.
-    pub fn open(settings: &Settings) -> anyhow::Result<Self> {
+    pub(crate) fn open(settings: &Settings) -> anyhow::Result<Self> {
         Ok(Self::with_server(Server::from_settings(settings)?, settings.host.is_some(), settings))
     }
 
     /// The relay at `settings.address`, without TLS.
-    pub fn new(settings: &Settings) -> Self {
+    #[cfg(test)]
+    pub(crate) fn new(settings: &Settings) -> Self {
         Self::with_server(Server::without_tls(settings.address), false, settings)
     }
 
     /// The relay for re-injecting incoming mail.
-    pub fn for_inbound(settings: &Settings) -> Self {
+    pub(crate) fn for_inbound(settings: &Settings) -> Self {
         Self {
             is_inbound: true,
             ..Self::with_server(Server::without_tls(settings.inbound_address), false, settings)
@@ -130,7 +131,7 @@ impl Relay {
     /// # Errors
     ///
     /// [`Error::Permanent`] when Postfix refuses this mail or its recipient permanently, else [`Error::Temporary`].
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         from: Option<&str>,
         to: &Address,
@@ -295,13 +296,13 @@ fn outgoing_mail(from: Option<&str>, to: &Address, mail: SpooledBuffer) -> Outgo
 
 /// The Message-ID, without angle brackets, of the mail that carries a sealed part. It is deterministic, and does not
 /// reveal the bounce address, because a reply to all would pass that on.
-pub fn message_id(config: &Config, mail: &Mail) -> String {
+pub(crate) fn message_id(config: &Config, mail: &Mail) -> String {
     let digest = hex::encode(Sha256::digest(format!("Message-ID of {}", mail.id)));
     format!("{}@{}", digest.get(..32).unwrap_or_default(), config.domain)
 }
 
 /// The URL of the pickup page with this link token.
-pub fn page(config: &Config, link: &str) -> Option<String> {
+pub(crate) fn page(config: &Config, link: &str) -> Option<String> {
     Some(format!("{}/m/{link}", config.pickup_url()?))
 }
 

@@ -5,7 +5,7 @@ use crate::config::Config;
 
 /// What a bounce to an address of the gateway's domain is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReturnPath {
+pub(crate) enum ReturnPath {
     /// `bounce+ID@`: an invitation, a reminder or a notification. The store knows which.
     Invitation(String),
     /// `code+ID@`: a mail with a one-time code.
@@ -17,7 +17,7 @@ pub enum ReturnPath {
 impl ReturnPath {
     /// The envelope sender. `Code` is for mails with a one-time code, and `Ignored` for those whose bounces are
     /// dropped.
-    pub fn address(&self, config: &Config) -> String {
+    pub(crate) fn address(&self, config: &Config) -> String {
         match self {
             Self::Invitation(id) => format!("bounce+{id}@{}", config.domain),
             Self::Code(id) => format!("code+{id}@{}", config.domain),
@@ -26,7 +26,7 @@ impl ReturnPath {
     }
 
     /// Reads an address, in any letter case.
-    pub fn parse(config: &Config, address: &str) -> Option<Self> {
+    pub(crate) fn parse(config: &Config, address: &str) -> Option<Self> {
         let address = address.to_ascii_lowercase();
         let local_part = address.strip_suffix(&config.domain.to_ascii_lowercase())?.strip_suffix('@')?;
         Self::from_local_part(local_part)

@@ -46,11 +46,8 @@ pub fn read_operator_id(input: &str) -> anyhow::Result<OperatorId> {
 }
 
 /// Like [`create_for`], without an operator ID.
-///
-/// # Errors
-///
-/// Those of [`create_for`].
-pub fn create(
+#[cfg(test)]
+pub(crate) fn create(
     directory: &Path,
     name: &str,
     domains: &[String],

@@ -69,7 +69,7 @@ impl Webhooks {
     /// # Errors
     ///
     /// When [`config::Api::internal_webhooks`] is malformed.
-    pub fn new(
+    pub(crate) fn new(
         settings: Option<&config::Api>,
         store: &Store,
         cipher: &StorageCipher,

@@ -25,7 +25,7 @@ pub struct EncryptedFiles {
 }
 
 impl EncryptedFiles {
-    pub const fn new(files: Files, cipher: StorageCipher) -> Self {
+    pub(crate) const fn new(files: Files, cipher: StorageCipher) -> Self {
         Self { files, cipher }
     }
 
@@ -34,7 +34,7 @@ impl EncryptedFiles {
     /// # Errors
     ///
     /// When it can't be written.
-    pub async fn put(&self, name: &str, content: impl Into<SpooledBuffer>) -> anyhow::Result<()> {
+    pub(crate) async fn put(&self, name: &str, content: impl Into<SpooledBuffer>) -> anyhow::Result<()> {
         let (files, mut content) = (self.clone(), content.into());
         let encrypt = move || {
             let mut writer = files.writer(content.size()?)?;
@@ -150,11 +150,8 @@ impl EncryptedFiles {
     }
 
     /// Like `read`, but returns a temporary copy, which is authenticated as a whole before anybody reads from it.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`EncryptedFiles::read`].
-    pub async fn get(&self, name: &str) -> anyhow::Result<Option<Spool>> {
+    #[cfg(test)]
+    pub(crate) async fn get(&self, name: &str) -> anyhow::Result<Option<Spool>> {
         let Some(content) = self.read(name).await? else { return Ok(None) };
         Ok(Some(spawn_blocking(move || content.into_spool()).await??))
     }
@@ -164,7 +161,7 @@ impl EncryptedFiles {
     /// # Errors
     ///
     /// When it can't be removed.
-    pub async fn remove(&self, name: &str) -> anyhow::Result<()> {
+    pub(crate) async fn remove(&self, name: &str) -> anyhow::Result<()> {
         self.files.remove(name).await
     }
 

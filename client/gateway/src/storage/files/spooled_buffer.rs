@@ -47,7 +47,7 @@ impl SpooledBuffer {
     pub(crate) const ON_DISK: usize = MAX_IN_MEMORY_BYTES + 30_000;
 
     /// An empty buffer.
-    pub const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self(Backing::Memory(Cursor::new(Vec::new())))
     }
 
@@ -56,7 +56,7 @@ impl SpooledBuffer {
     /// # Errors
     ///
     /// When `input` can't be read, or the temporary file can't be written.
-    pub fn of(mut input: impl Read) -> io::Result<Self> {
+    pub(crate) fn of(mut input: impl Read) -> io::Result<Self> {
         let mut content = Self::new();
         io::copy(&mut input, &mut content)?;
         content.rewind()?;
@@ -110,7 +110,7 @@ impl SpooledBuffer {
     /// # Errors
     ///
     /// When it can't be read, or the copy can't be written.
-    pub fn copy(&mut self) -> io::Result<Self> {
+    pub(crate) fn copy(&mut self) -> io::Result<Self> {
         self.rewind()?;
         Self::of(self)
     }
@@ -120,7 +120,7 @@ impl SpooledBuffer {
     /// # Errors
     ///
     /// When the size of the underlying file can't be read.
-    pub fn size(&self) -> io::Result<u64> {
+    pub(crate) fn size(&self) -> io::Result<u64> {
         match &self.0 {
             Backing::Memory(bytes) => Ok(bytes.get_ref().len() as u64),
             Backing::Spool(spool) => spool.size(),

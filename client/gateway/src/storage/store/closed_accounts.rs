@@ -105,7 +105,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn preview_closing(&self, domain: &str) -> Result<Closing> {
+    pub(crate) async fn preview_closing(&self, domain: &str) -> Result<Closing> {
         self.database.preview_closing_at(domain, None).await
     }
 
@@ -124,11 +124,8 @@ impl Store {
     }
 
     /// Ends all access of a domain's owner, and hides his mails from later ones, in one transaction.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be written or has a newer schema, or a mail is dated in the future.
-    pub async fn close_account(&self, domain: &str) -> anyhow::Result<()> {
+    #[cfg(test)]
+    pub(crate) async fn close_account(&self, domain: &str) -> anyhow::Result<()> {
         self.close_account_at(domain, None).await
     }
 

@@ -179,7 +179,7 @@ impl Database {
     /// # Errors
     ///
     /// When it does not.
-    pub async fn ping(&self) -> Result<()> {
+    pub(crate) async fn ping(&self) -> Result<()> {
         self.fetch_optional(sqlx::query("SELECT 1 FROM tasks LIMIT 1")).await.map(drop)
     }
 
@@ -241,7 +241,7 @@ impl Database {
     /// # Errors
     ///
     /// When the file can't be written.
-    pub async fn checkpoint(&self) -> Result<bool> {
+    pub(crate) async fn checkpoint(&self) -> Result<bool> {
         let Some((writer, _)) = &self.0.sqlite else { return Ok(true) };
         let row = sqlx::query("PRAGMA wal_checkpoint(TRUNCATE)").fetch_one(writer).await?;
         Ok(sqlx::Row::try_get::<i64, _>(&row, 0)? == 0)

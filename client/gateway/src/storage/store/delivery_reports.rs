@@ -59,7 +59,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn add_report(
+    pub(crate) async fn add_report(
         &self,
         mail: &str,
         report: &DeliveryReport,

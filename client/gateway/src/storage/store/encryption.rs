@@ -17,7 +17,7 @@ impl Store {
     /// # Errors
     ///
     /// The first failure. The other mails are encrypted all the same.
-    pub async fn encrypt_old(&self) -> anyhow::Result<usize> {
+    pub(crate) async fn encrypt_old(&self) -> anyhow::Result<usize> {
         let mut results = Results::default();
         let mut cursor = String::new();
         loop {

@@ -104,7 +104,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn timeline(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
+    pub(crate) async fn timeline(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
         let mut entries = self.timeline_without_outages(exchange).await?;
         for (kind, outage) in self.outages_of(exchange).await? {
             entries.push(TimelineEntry { at: outage.began, step: kind.step(), detail: outage.detail() });

@@ -117,11 +117,8 @@ impl Store {
     }
 
     /// The files without a row that erasing this address removes. Another customer's mail to it is that customer's.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Store::orphans`].
-    pub async fn orphaned_files_of(
+    #[cfg(test)]
+    pub(crate) async fn orphaned_files_of(
         &self,
         address: &Address,
         is_customer: impl Fn(&Address) -> bool,

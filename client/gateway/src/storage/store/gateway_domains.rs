@@ -40,7 +40,7 @@ impl DomainRecord {
 }
 
 /// What the provider has to do about a domain from [`Database::inactive_domains`].
-pub fn inactive_domain_advice(domain: &str) -> String {
+pub(crate) fn inactive_domain_advice(domain: &str) -> String {
     format!(
         "{domain} is inactive, because it was removed and its account is still open. For a new owner, run \
          `fairpost-gateway customer close {domain}`. If the same customer has returned, run `fairpost-gateway customer \
@@ -55,7 +55,11 @@ impl Database {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn inactive_domains(&self, gateway: Option<&str>, domains: &[String]) -> Result<Vec<String>> {
+    pub(crate) async fn inactive_domains(
+        &self,
+        gateway: Option<&str>,
+        domains: &[String],
+    ) -> Result<Vec<String>> {
         let (records, now) = (self.domain_records().await?, self.now().await?);
         let has_run_before =
             records.values().flatten().any(|record| gateway.is_none_or(|gateway| gateway == record.gateway));

@@ -16,20 +16,14 @@ use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, 
 impl Store {
     /// Stores a sealed mail with its tasks. Returns `false`, and changes nothing, if a mail with its fingerprint
     /// exists.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be written.
-    pub async fn add_mail(&self, mail: &Mail, tasks: &[Task]) -> sqlx::Result<bool> {
+    #[cfg(test)]
+    pub(crate) async fn add_mail(&self, mail: &Mail, tasks: &[Task]) -> sqlx::Result<bool> {
         self.add_mail_for(mail, None, tasks).await
     }
 
     /// Like `add_mail`, and also stores the `delivery` if the recipient picks the mail up here.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be written.
-    pub async fn add_mail_for(
+    #[cfg(test)]
+    pub(crate) async fn add_mail_for(
         &self,
         mail: &Mail,
         delivery: Option<&MailForPickup>,
@@ -87,7 +81,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn mail(&self, id: &str) -> sqlx::Result<Option<Mail>> {
+    pub(crate) async fn mail(&self, id: &str) -> sqlx::Result<Option<Mail>> {
         self.mail_where(select!(mails, "WHERE id = $1"), id).await
     }
 
@@ -96,7 +90,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn mails_by_id(&self, ids: &[&str]) -> sqlx::Result<Vec<Mail>> {
+    pub(crate) async fn mails_by_id(&self, ids: &[&str]) -> sqlx::Result<Vec<Mail>> {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
@@ -113,7 +107,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn mail_by_fingerprint(&self, fingerprint: &str) -> sqlx::Result<Option<Mail>> {
+    pub(crate) async fn mail_by_fingerprint(&self, fingerprint: &str) -> sqlx::Result<Option<Mail>> {
         self.mail_where(select!(mails, "WHERE fingerprint = $1"), fingerprint).await
     }
 
@@ -122,7 +116,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn mail_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<Mail>> {
+    pub(crate) async fn mail_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<Mail>> {
         self.mail_where(select!(mails, "WHERE exchange = $1"), exchange).await
     }
 
@@ -136,7 +130,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn mark_undeliverable(&self, id: &str, reason: &str) -> sqlx::Result<bool> {
+    pub(crate) async fn mark_undeliverable(&self, id: &str, reason: &str) -> sqlx::Result<bool> {
         let update =
             format!("UPDATE mails SET detail = $2 WHERE id = $1 AND {LACKS_VERDICT} RETURNING exchange");
         let (id, reason) = (id.to_owned(), reason.to_owned());

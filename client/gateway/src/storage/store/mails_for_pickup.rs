@@ -19,7 +19,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn add_delivery(&self, delivery: &MailForPickup) -> sqlx::Result<bool> {
+    pub(crate) async fn add_delivery(&self, delivery: &MailForPickup) -> sqlx::Result<bool> {
         let delivery = delivery.clone();
         self.database
             .transact(|connection| Box::pin(async move { insert(connection, &delivery).await }))
@@ -31,7 +31,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn delivery(&self, link: &str) -> sqlx::Result<Option<MailForPickup>> {
+    pub(crate) async fn delivery(&self, link: &str) -> sqlx::Result<Option<MailForPickup>> {
         self.delivery_where(select!(deliveries, "WHERE link = $1"), link).await
     }
 
@@ -40,7 +40,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn delivery_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<MailForPickup>> {
+    pub(crate) async fn delivery_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<MailForPickup>> {
         self.delivery_where(select!(deliveries, "WHERE exchange = $1"), exchange).await
     }
 
@@ -68,7 +68,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn keep_identity(
+    pub(crate) async fn keep_identity(
         &self,
         link: &str,
         replaced: Option<&[u8]>,
@@ -87,7 +87,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn keep_verdict(&self, link: &str, verdict: u8, token: &[u8]) -> sqlx::Result<()> {
+    pub(crate) async fn keep_verdict(&self, link: &str, verdict: u8, token: &[u8]) -> sqlx::Result<()> {
         let query = "UPDATE deliveries SET verdict = $2, token = $3 WHERE link = $1 RETURNING exchange";
         let query =
             sqlx::query(query).bind(link.to_owned()).bind(i64::from(verdict)).bind(self.encrypt(token)?);
@@ -112,7 +112,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn poll_exchange_now(&self, exchange: &str) -> sqlx::Result<()> {
+    pub(crate) async fn poll_exchange_now(&self, exchange: &str) -> sqlx::Result<()> {
         let exchange = exchange.to_owned();
         let now = fairpost::now();
         let change = self.database.transact(move |connection| {

@@ -32,7 +32,7 @@ mod erasures;
 mod event_feed;
 mod evidence;
 pub mod file_audit;
-pub mod gateway_domains;
+pub(crate) mod gateway_domains;
 pub(crate) mod generation;
 mod group_commit;
 pub(crate) mod heartbeats;
@@ -64,13 +64,13 @@ mod restore;
 mod retention;
 mod retention_settings;
 pub(crate) mod return_paths;
-pub mod schema;
+pub(crate) mod schema;
 mod sessions;
 pub(crate) mod snapshot;
 pub(crate) mod staff_actions;
 pub mod statistics;
 pub(crate) mod task_order;
-pub mod tasks;
+pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
 mod undecidable;
@@ -103,11 +103,8 @@ pub struct Store {
 
 impl Store {
     /// Opens the database and the directory or bucket for files, and creates or migrates what needs it.
-    ///
-    /// # Errors
-    ///
-    /// When either can't be reached or written.
-    pub async fn open(database: &str, files: &str, cipher: StorageCipher) -> anyhow::Result<Self> {
+    #[cfg(test)]
+    pub(crate) async fn open(database: &str, files: &str, cipher: StorageCipher) -> anyhow::Result<Self> {
         let database = Database::open(database).await?;
         Ok(Self::new(database, Files::open(files).await?, cipher))
     }
@@ -148,7 +145,7 @@ impl Store {
     }
 
     /// Changes whenever this process has added a task.
-    pub fn watch_tasks(&self) -> watch::Receiver<()> {
+    pub(crate) fn watch_tasks(&self) -> watch::Receiver<()> {
         self.task_added.subscribe()
     }
 

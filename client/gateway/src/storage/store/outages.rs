@@ -132,11 +132,8 @@ impl Store {
     }
 
     /// The outages that have not been corrected, the oldest first.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be read.
-    pub async fn outages(&self) -> Result<Vec<Outage>> {
+    #[cfg(test)]
+    pub(crate) async fn outages(&self) -> Result<Vec<Outage>> {
         let records = self.outage_records().await?.into_iter();
         Ok(records.filter(|stored| stored.kind == OutageKind::Outage).map(|stored| stored.outage).collect())
     }

@@ -105,11 +105,8 @@ impl<'s> ErasureScope<'s> {
 
 impl Store {
     /// Counts what is kept about this address under its domain's current owner.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be read.
-    pub async fn personal_data(&self, address: &Address) -> Result<PersonalData> {
+    #[cfg(test)]
+    pub(crate) async fn personal_data(&self, address: &Address) -> Result<PersonalData> {
         let ownership_period = self.ownership_period(domain(address), 0).await?;
         self.personal_data_in(&AddressOrDomain::Address(address.clone()), ownership_period).await
     }
@@ -218,11 +215,8 @@ impl Store {
     }
 
     /// [`Store::erase_in`] for an address under its domain's current owner.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Store::erase_in`].
-    pub async fn erase(&self, address: &Address) -> anyhow::Result<()> {
+    #[cfg(test)]
+    pub(crate) async fn erase(&self, address: &Address) -> anyhow::Result<()> {
         let ownership_period = self.ownership_period(domain(address), 0).await?;
         Box::pin(self.erase_in(&AddressOrDomain::Address(address.clone()), ownership_period)).await
     }

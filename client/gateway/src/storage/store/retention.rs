@@ -47,11 +47,8 @@ impl Store {
     }
 
     /// Removes the mails whose deadline was before this time, with their evidence, and returns their number.
-    ///
-    /// # Errors
-    ///
-    /// When database or files can't be written. What is left is removed the next time.
-    pub async fn remove_old(&self, cutoff: Timestamp) -> anyhow::Result<usize> {
+    #[cfg(test)]
+    pub(crate) async fn remove_old(&self, cutoff: Timestamp) -> anyhow::Result<usize> {
         self.remove_old_at(cutoff, fairpost::now()).await
     }
 

@@ -37,7 +37,7 @@ const MIGRATIONS: [&str; 22] = [
     include_str!("migrations/22_received.sql"),
 ];
 /// The schema version that this program uses.
-pub const CURRENT: usize = MIGRATIONS.len();
+pub(crate) const CURRENT: usize = MIGRATIONS.len();
 /// The current schema, and that of the oldest program that may use it.
 const COMPATIBILITY: (usize, usize) = (22, 20);
 const _: () = assert!(COMPATIBILITY.0 == CURRENT, "say which programs may use the new schema");

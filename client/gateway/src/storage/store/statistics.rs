@@ -151,7 +151,7 @@ impl Database {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn sample_secrets(&self) -> Result<Vec<Vec<u8>>> {
+    pub(crate) async fn sample_secrets(&self) -> Result<Vec<Vec<u8>>> {
         let mut secrets = Vec::new();
         for order in ["ASC", "DESC"] {
             let query = format!("SELECT identity FROM customers ORDER BY renewed {order} LIMIT 1");

@@ -59,14 +59,12 @@ impl From<u32> for Capacity {
 
 impl Store {
     /// Leases up to `limit` tasks that are due: no other worker gets them within [`LEASE`].
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be written.
-    pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> Result<Vec<LeasedTask>> {
+    #[cfg(test)]
+    pub(crate) async fn take_tasks(&self, now: Timestamp, limit: u32) -> Result<Vec<LeasedTask>> {
         self.lease_tasks(now, limit.into()).await
     }
 
+    #[cfg(test)]
     pub(crate) async fn lease_tasks(&self, now: Timestamp, capacity: Capacity) -> Result<Vec<LeasedTask>> {
         self.lease_except_throttled(now, capacity, &[]).await
     }

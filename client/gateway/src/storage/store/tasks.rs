@@ -11,7 +11,7 @@ use crate::model::task::family;
 use crate::model::{MAX_REMINDERS, Stage, Task, TaskOutcome, TimelineEventKind};
 
 /// The lease on a task, unless the worker [renews](Store::renew) it. Afterwards another worker may take the task.
-pub const LEASE: Span = Span::from_seconds(30);
+pub(crate) const LEASE: Span = Span::from_seconds(30);
 
 /// How long the first notification waits for the proof of posting.
 const POSTING_WAIT: Span = Span::from_seconds(60);
@@ -27,7 +27,7 @@ const fn first_poll_delay(protocol: Protocol) -> Span {
 
 /// A task that a worker has leased.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeasedTask {
+pub(crate) struct LeasedTask {
     pub task: Task,
     /// The number of attempts, including this one.
     pub tries: u32,
@@ -39,7 +39,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written. The task then runs again once its lease expires.
-    pub async fn complete(&self, task: &Task, outcome: &TaskOutcome) -> sqlx::Result<()> {
+    pub(crate) async fn complete(&self, task: &Task, outcome: &TaskOutcome) -> sqlx::Result<()> {
         let notices = match outcome {
             TaskOutcome::Done => {
                 return self.database.commit_statement(delete(task)).await.map(|()| self.wake_task_runner());
@@ -64,7 +64,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn renew(&self, leased: &LeasedTask, now: Timestamp) -> sqlx::Result<()> {
+    pub(crate) async fn renew(&self, leased: &LeasedTask, now: Timestamp) -> sqlx::Result<()> {
         self.reschedule(leased, now.plus(LEASE), leased.tries, None).await
     }
 
@@ -75,7 +75,12 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written. The task then runs again once its lease expires.
-    pub async fn put_back(&self, leased: &LeasedTask, at: Timestamp, is_failed: bool) -> sqlx::Result<()> {
+    pub(crate) async fn put_back(
+        &self,
+        leased: &LeasedTask,
+        at: Timestamp,
+        is_failed: bool,
+    ) -> sqlx::Result<()> {
         if matches!(leased.task, Task::Follow { .. }) && leased.tries == 1 && !is_failed {
             return self.reschedule_poll(&leased.task, at).await;
         }
@@ -134,7 +139,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn make_due_now(&self, task: &Task) -> sqlx::Result<()> {
+    pub(crate) async fn make_due_now(&self, task: &Task) -> sqlx::Result<()> {
         let query = format!(
             "INSERT INTO tasks (name, due, tries, awaited) VALUES ($1, $2, 0, 1) {}",
             on_conflict_prioritize()

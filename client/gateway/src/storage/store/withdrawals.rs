@@ -41,11 +41,8 @@ impl Store {
     }
 
     /// [`Store::withdraw_all_in`] for the domain's current owner.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be written.
-    pub async fn withdraw_all(
+    #[cfg(test)]
+    pub(crate) async fn withdraw_all(
         &self,
         senders: &AddressOrDomain,
         since: Timestamp,

@@ -35,7 +35,7 @@ pub(super) const TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
 /// Limits in-flight requests per source and in total, with separate limits for members and operators.
 #[derive(Clone)]
-pub struct InFlightRequestLimiter(pub(super) Arc<LimiterState>);
+pub(crate) struct InFlightRequestLimiter(pub(super) Arc<LimiterState>);
 
 pub(super) struct LimiterState {
     pub(super) admission: Arc<Admission>,
@@ -59,7 +59,7 @@ pub(super) struct PerPeerMemoryLimit {
 
 impl InFlightRequestLimiter {
     /// Admits twice as many requests as the later stages do, because those know better which client should be rejected.
-    pub fn new(admission: Arc<Admission>, authenticator: Authenticator, limits: &Limits) -> Self {
+    pub(crate) fn new(admission: Arc<Admission>, authenticator: Authenticator, limits: &Limits) -> Self {
         let (max_per_source, max_total) = (limits.requests_per_source, limits.concurrent_requests);
         Self(Arc::new(LimiterState {
             admission,

@@ -24,7 +24,7 @@ use tonic::codegen::{Bytes, Service, http};
 use tonic::{Status, codegen::BoxFuture};
 use tower::Layer;
 
-pub use self::in_flight_limiter::InFlightRequestLimiter;
+pub(crate) use self::in_flight_limiter::InFlightRequestLimiter;
 pub(crate) use self::in_flight_limiter::InFlightRequestPermit;
 use self::in_flight_limiter::PerPeerMemoryLimit;
 use super::Client;
@@ -57,7 +57,7 @@ impl<S> Layer<S> for InFlightRequestLimiter {
 }
 
 #[derive(Clone)]
-pub struct InFlightLimitService<S> {
+pub(crate) struct InFlightLimitService<S> {
     service: S,
     limiter: InFlightRequestLimiter,
 }

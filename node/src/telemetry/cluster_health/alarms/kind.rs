@@ -106,7 +106,7 @@ impl AlarmKind {
     }
 
     /// The page and heading of its runbook.
-    pub const fn page(self) -> &'static str {
+    pub(crate) const fn page(self) -> &'static str {
         self.name_and_runbook().1
     }
 

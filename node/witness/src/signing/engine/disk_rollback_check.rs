@@ -35,7 +35,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Fails unless this member may sign.
-    pub fn check_may_sign(&self) -> Result<(), SigningDisabledError> {
+    pub(crate) fn check_may_sign(&self) -> Result<(), SigningDisabledError> {
         self.state.problem().map_or(Ok(()), |problem| Err(SigningDisabledError(problem)))
     }
 

@@ -26,7 +26,7 @@ pub struct MemberIdentity {
 }
 
 impl MemberIdentity {
-    pub fn key(&self) -> KeyId {
+    pub(crate) fn key(&self) -> KeyId {
         self.identity.key_id()
     }
 }
@@ -65,7 +65,10 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         Ok(Some(CountedVote { vote, leaves: stored_ballot.leaves }))
     }
 
-    pub fn own_acknowledgement(&self, leaf: &Leaf) -> Result<Option<Signed<QuorumCertificateAck>>, F::Error> {
+    pub(crate) fn own_acknowledgement(
+        &self,
+        leaf: &Leaf,
+    ) -> Result<Option<Signed<QuorumCertificateAck>>, F::Error> {
         let Leaf { exchange, round, .. } = *leaf;
         let acknowledged = self.storage().acknowledged_leaf(&exchange, round)?;
         let Some((number, hash)) = acknowledged.filter(|(_, hash)| *hash == leaf.hash()) else {
@@ -77,7 +80,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     }
 
     /// This member's statement for a round, signed again from the promise that it has stored.
-    pub fn own_statement(
+    pub(crate) fn own_statement(
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
@@ -135,7 +138,10 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     }
 
     /// The stored quorum certificate for this recorded outcome.
-    pub fn certificate(&self, outcome: &RecordedMailOutcome) -> Result<Option<QuorumCertificate>, F::Error> {
+    pub(crate) fn certificate(
+        &self,
+        outcome: &RecordedMailOutcome,
+    ) -> Result<Option<QuorumCertificate>, F::Error> {
         let Some(block) = self.storage().block(outcome.sequence)? else { return Ok(None) };
         let votes = self.storage().votes(&block)?;
         let mut tally = self.empty_tally(block);
@@ -146,7 +152,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     }
 
     /// The exchange's complete highest-round quorum certificate, from whichever source it was stored.
-    pub fn highest_certificate(
+    pub(crate) fn highest_certificate(
         &self,
         id: &ExchangeId,
         rounds: &[DecidedMailRecord],

@@ -515,7 +515,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Loads an entry's tally, so that its votes are counted. `TallyLoaded` wakes the task that requests missing ones.
-    pub fn load_tally(&mut self, sequence: u64) -> Result<(), F::Error> {
+    pub(crate) fn load_tally(&mut self, sequence: u64) -> Result<(), F::Error> {
         if self.tallies.contains_key(&sequence) {
             return Ok(());
         }

@@ -109,7 +109,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn stop_mailings(&self, owner: &AddressOrDomain) -> Result<u64> {
+    pub(crate) async fn stop_mailings(&self, owner: &AddressOrDomain) -> Result<u64> {
         let owner_filter = format!("({} = $1 OR lower(author) = $1)", owner_column(owner, "lower(sender)"));
         // Only a mailing that still has its shared message (`letter`) can send anything.
         let update = format!(
