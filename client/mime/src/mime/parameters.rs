@@ -22,12 +22,14 @@ impl Parameters {
         let stripped = without_comments(raw);
         let value = stripped.trim_ascii_start().split(is_separator).next().unwrap_or_default();
         let (_, mut rest) = raw.split_at(raw.iter().position(is_separator).unwrap_or(raw.len()));
+        let is_utf8 = str::from_utf8(raw).is_ok();
         let mut parameters = Vec::new();
         while let Some(equals) = rest.iter().position(|byte| *byte == b'=') {
             let (before, after) = rest.split_at(equals);
             let name = before.trim_ascii_end().rsplit(|byte| b"; \t)".contains(byte)).next();
             let name = String::from_utf8_lossy(name.unwrap_or_default()).to_ascii_lowercase();
-            let (value, tail) = parameter_value(after.get(1..).unwrap_or_default().trim_ascii_start());
+            let (value, tail) =
+                parameter_value(after.get(1..).unwrap_or_default().trim_ascii_start(), is_utf8);
             parameters.push((name, value));
             rest = tail;
         }
@@ -120,16 +122,18 @@ pub fn without_comments(field: &[u8]) -> Vec<u8> {
 }
 
 /// The quoted or unquoted value at the start of `raw`, and what follows it.
-fn parameter_value(raw: &[u8]) -> (Vec<u8>, &[u8]) {
+fn parameter_value(raw: &[u8], is_utf8: bool) -> (Vec<u8>, &[u8]) {
     let Some(mut rest) = raw.strip_prefix(b"\"") else {
         let (value, rest) = raw.split_at(raw.iter().position(|byte| *byte == b';').unwrap_or(raw.len()));
         return (value.trim_ascii().to_vec(), rest);
     };
     let mut value = Vec::new();
     loop {
+        let may_be_trail_byte = !is_utf8 && value.last().is_some_and(|byte: &u8| !byte.is_ascii());
+        let escapable: &[u8] = if may_be_trail_byte { b"\"\\" } else { b"\"\\() " };
         match rest {
             // Any other backslash is part of a Windows path or of a Shift_JIS character.
-            [b'\\', byte @ (b'"' | b'\\'), tail @ ..] => {
+            [b'\\', byte, tail @ ..] if escapable.contains(byte) => {
                 value.push(*byte);
                 rest = tail;
             }
@@ -146,6 +150,12 @@ fn parameter_value(raw: &[u8]) -> (Vec<u8>, &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shift_jis_characters_keep_their_backslash_byte() {
+        let field = Parameters::parse(b"a/b; name=\"\x95\\(1\\).pdf\"");
+        assert_eq!(field.text("name", Some("shift_jis")).unwrap(), "表(1).pdf");
+    }
 
     #[test]
     fn file_names_are_decoded_in_any_form() {

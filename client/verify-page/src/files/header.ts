@@ -116,7 +116,7 @@ export const token = (value = ""): string =>
 export function parameter(field: string, name: string): string | undefined {
   const all = new Map<string, string>();
   for (const [, key = "", quoted, bare = ""] of [...field.matchAll(PARAMETER)].reverse())
-    all.set(key.toLowerCase(), quoted?.replace(/\\(["\\])/g, "$1") ?? bare.trim());
+    all.set(key.toLowerCase(), quoted?.replace(/\\(["\\() ])/g, "$1") ?? bare.trim());
   const sections: Bytes[] = [];
   let charset = "";
   for (let index = 0; ; index++) {
