@@ -108,15 +108,15 @@ test("reads irregular mails as recipients do, and warns", () => {
     part("text/plain\r\nContent-Type: image/png", "Pay 900"),
     "Subject: x\r\nPay 900\r\n\r\nPay 100",
     "Subject: x\r\nPay 900\r\nTo: y\r\n\r\nPay 100",
-    "Subject: x\r\njunk\r\nContent-Type: text/plain\r\n\r\nPay 900",
-    "Subject: x\r\njunk\r\nContent-Type: text/plain\r\nPay 900\r\n\r\nPay 100",
+    "Subject: x\r\nPay 900\r\nContent-Type: text/plain\r\n\r\nPay 100",
+    "Subject: x\r\nPay 900\r\nContent-Type: text/plain\r\njunk\r\n\r\nPay 100",
     "Content-Type: text/plain\r\nPay 900\r\nContent-Type: text/plain\r\n\r\nPay 100",
     "Pay 900\r\nby Friday\r\nContent-Type: text/plain\r\n\r\nPay 100",
     "\xef\xbb\xbfSubject: x\r\n\r\nPay 900",
     "Content-Transfer-Encoding: quoted-printable\r\n\r\nPay 900 =ZZ",
     "Content-Transfer-Encoding: base64\r\n\r\nUGF5IDkwMA",
   ]) {
-    assert.match(outlines(mail)[0] ?? "", /^Pay 900/, mail);
+    assert.match(outlines(mail)[0] ?? "", /^(\(stray\) )?Pay 900/, mail);
     assert.ok(read(mail).isAmbiguous, mail);
   }
   assert.deepEqual(read("Subject: A\nSubject: B\n\n").header.flat(), ["subject", "A", "subject", "B"]);

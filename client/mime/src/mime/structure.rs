@@ -23,6 +23,8 @@ pub struct Entity {
     pub body: Range<u64>,
     /// The parts of a multipart. An enclosed message is not split.
     pub parts: Vec<Entity>,
+    /// The header from its first line of junk on, unless that line starts the body. It may be a text of the letter.
+    pub(crate) stray_text: Range<u64>,
     /// What lies before the first part and after the last.
     pub(crate) preamble: Range<u64>,
     pub(crate) epilogue: Range<u64>,
@@ -113,7 +115,7 @@ impl<R: BufRead> Scanner<R> {
 
     /// Reads the entity that starts at the current line, up to the next delimiter of an enclosing multipart.
     fn read_entity(&mut self, default_type: &str) -> io::Result<Option<Entity>> {
-        let (header, start) = self.read_header()?;
+        let (header, stray_text, start) = self.read_header()?;
         self.part_count += 1;
         self.header_bytes += header.stored_bytes();
         if self.part_count > MAX_PARTS || self.header_bytes > MAX_HEADER_BYTES {
@@ -142,7 +144,7 @@ impl<R: BufRead> Scanner<R> {
         let epilogue_start = self.offset;
         self.skip_content()?;
         let (body, epilogue) = (self.content_since(start), self.content_since(epilogue_start));
-        Ok(Some(Entity { header, media_type, body, parts, preamble, epilogue }))
+        Ok(Some(Entity { header, media_type, body, parts, stray_text, preamble, epilogue }))
     }
 
     /// The range up to the current line. The line break before a delimiter belongs to the delimiter.
@@ -152,12 +154,13 @@ impl<R: BufRead> Scanner<R> {
         start..end.max(start)
     }
 
-    /// Returns the header, and where the body starts.
+    /// Returns the header, its stray text, and where the body starts.
     ///
     /// Fields are read up to the empty line, also after junk. But the junk may be a text that lacks the empty line
     /// before it, so it starts the body unless a new `Content-` field follows. The verification page does the same.
-    fn read_header(&mut self) -> io::Result<(Header, u64)> {
+    fn read_header(&mut self) -> io::Result<(Header, Range<u64>, u64)> {
         let (mut header, mut junk_start) = (Header::default(), None::<u64>);
+        let (mut stray_start, mut header_end) = (None, self.offset);
         while self.delimiter().is_none() && !self.line.iter().all(|byte| b"\r\n".contains(byte)) {
             let may_be_delimiter = self.line.starts_with(b"--");
             if may_be_delimiter && junk_start.is_some() {
@@ -170,6 +173,7 @@ impl<R: BufRead> Scanner<R> {
                 if may_be_delimiter || is_before_mail && (junk_start.is_some() || self.line.contains(&0)) {
                     break;
                 }
+                stray_start = stray_start.or(Some(self.offset));
                 junk_start = junk_start.or(Some(self.offset));
             } else if header.content_field_count() > content_field_count {
                 junk_start = None;
@@ -179,11 +183,13 @@ impl<R: BufRead> Scanner<R> {
                 header.append_to_field(&self.line);
                 self.read_next_line()?;
             }
+            header_end = self.content_since(0).end;
         }
         if matches!(self.line.as_slice(), b"\n" | b"\r\n") {
             self.read_next_line()?;
         }
-        Ok((header, junk_start.unwrap_or(self.offset)))
+        let stray_end = junk_start.unwrap_or(header_end);
+        Ok((header, stray_start.unwrap_or(stray_end)..stray_end, junk_start.unwrap_or(self.offset)))
     }
 
     fn skip_content(&mut self) -> io::Result<()> {

@@ -110,6 +110,8 @@ class LetterReader {
 
   private visit({ entity, mediaType, children, boundary, preamble, epilogue }: Part, position: Position): void {
     this.letter.isAmbiguous ||= entity.isAmbiguous || ++this.parts > RECIPIENT_PAGE_PARTS;
+    // No file of an alternative has its header, so the stray text is shown for each of them.
+    this.addStrayText(entity.strayText, { ...position, isOtherAlternative: false });
     if (boundary === undefined) {
       this.addLeaf(entity, mediaType, position);
       return;
@@ -181,7 +183,7 @@ class LetterReader {
     this.letter.sections.push(section);
   }
 
-  /** Text before the first part or after the last. */
+  /** Text within a header, before the first part or after the last. */
   private addStrayText(bytes: Bytes, { boundaries, isOtherAlternative }: Position): void {
     if (!isOtherAlternative) this.recipientBytes += bytes.length;
     if (isBlank(bytes)) return;

@@ -23,6 +23,8 @@ const WORD_PARAMETER = /^[^=]*=[ \t]*(["']?)[\w.:+-]*\1( \([\w .-]*\))?$/;
 export interface Entity {
   /** All unfolded values of each field, by its name in lower case. */
   fields: Map<string, string[]>;
+  /** The header from its first line of junk on, unless that line starts the body. It may be a text of the letter. */
+  strayText: Bytes;
   body: Bytes;
   /** Mail programs may disagree on where the body starts, or on how to decode it. */
   isAmbiguous: boolean;
@@ -36,6 +38,7 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
   const fields = new Map<string, string[]>();
   let end = 0;
   let junkStart: number | undefined;
+  let strayStart: number | undefined;
   let hasIrregularLine = false;
   for (const [line, name = ""] of ascii(part.subarray(0, 2 * MAX_HEADER)).matchAll(FIELD_OR_JUNK)) {
     const mayBeDelimiter = line.startsWith("--");
@@ -44,6 +47,7 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
       // A saved mail may have one line of text before its header. A file with more is no mail.
       const isBeforeMail = isMail && fields.size === 0;
       if (mayBeDelimiter || (isBeforeMail && (end > 0 || line.includes("\0")))) break;
+      strayStart ??= end;
       junkStart ??= end;
       hasIrregularLine = true;
       end += line.length;
@@ -67,7 +71,10 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
     fields.get(name)?.some((value, _, [first]) => value !== first || !isRegular(value)),
   );
   const isAmbiguous = lacksEmptyLine || hasIrregularLine || hasIrregularField;
-  return { fields, body: part.subarray(junkStart ?? end + emptyLine.length), isAmbiguous };
+  const lineBreak = /\r?\n$/.exec(ascii(part.subarray(Math.max(end - 2, 0), end)))?.[0] ?? "";
+  const strayEnd = junkStart ?? end - lineBreak.length;
+  const strayText = part.subarray(strayStart ?? strayEnd, strayEnd);
+  return { fields, strayText, body: part.subarray(junkStart ?? end + emptyLine.length), isAmbiguous };
 }
 
 /** Whether a MIME field avoids the syntax that parsers resolve differently, such as a repeated parameter. */

@@ -161,6 +161,14 @@ impl Part {
 impl MimeWalker<'_> {
     /// `source` is what the entity's positions refer to.
     fn visit_entity(&mut self, entity: &Entity, source: &TempFileRange, context: Context) -> io::Result<()> {
+        // No download of an alternative has its header, so the stray text is shown for each of them.
+        let mode = if context.depth == 0 { DisplayMode::Show } else { context.mode };
+        self.add_plain_text(
+            &source.slice(entity.stray_text.clone()),
+            None,
+            None,
+            Context { mode, ..context },
+        )?;
         if entity.parts.is_empty() {
             return self.visit_leaf(entity, source, context);
         }
