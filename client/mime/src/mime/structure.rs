@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, Read as _};
 use std::ops::Range;
 
-use super::Header;
+use super::{Encoding, Header};
 
 /// Messages with more parts or more bytes in the kept header fields are not parsed.
 const MAX_PARTS: usize = 1000;
@@ -68,6 +68,11 @@ fn begins_mbox(line: &[u8]) -> bool {
     let ends_in_date =
         matches!(line.trim_ascii_end(), [.., b':', _, _, b':', _, _, b' ', b'1' | b'2', _, _, _]);
     line.starts_with(b"From ") && (line.contains(&b'@') || ends_in_date)
+}
+
+fn is_base64_line(line: &[u8]) -> bool {
+    let mut digits = line.trim_ascii_end().iter().rev().skip_while(|byte| **byte == b'=');
+    digits.all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(byte))
 }
 
 struct Scanner<R> {
@@ -161,6 +166,8 @@ impl<R: BufRead> Scanner<R> {
     fn read_header(&mut self) -> io::Result<(Header, Range<u64>, u64)> {
         let (mut header, mut junk_start) = (Header::default(), None::<u64>);
         let (mut stray_start, mut header_end) = (None, self.offset);
+        // Cached, since parsing the field for each line of junk would be slow.
+        let mut is_base64 = None;
         while self.delimiter().is_none() && !self.line.iter().all(|byte| b"\r\n".contains(byte)) {
             let may_be_delimiter = self.line.starts_with(b"--");
             if may_be_delimiter && junk_start.is_some() {
@@ -174,9 +181,14 @@ impl<R: BufRead> Scanner<R> {
                     break;
                 }
                 stray_start = stray_start.or(Some(self.offset));
-                junk_start = junk_start.or(Some(self.offset));
+                // A line that is no base64 can't start a body in base64.
+                if is_base64_line(&self.line)
+                    || !*is_base64.get_or_insert_with(|| matches!(header.encoding(), Some(Encoding::Base64)))
+                {
+                    junk_start = junk_start.or(Some(self.offset));
+                }
             } else if header.content_field_count() > content_field_count {
-                junk_start = None;
+                (junk_start, is_base64) = (None, None);
             }
             self.read_next_line()?;
             while self.previous_line_break_length == 0 && !self.line.is_empty() {

@@ -12,6 +12,7 @@ export const MAX_FIELD = 16 * 1024;
 export const MAX_LINE = 998;
 /** A field with its name, or else a line of junk. */
 const FIELD_OR_JUNK = /([!-9;-~]+)[ \t]*:[^\n]*(?:\n[ \t][^\n]*)*\n?|[^\n]+\n?/gy;
+const BASE64_LINE = /^[A-Za-z0-9+/]*=*[ \t\f\r\n]*$/;
 /** Those that the recipient's page reads. */
 const CONTENT_FIELD = /^content-(disposition|id|location|transfer-encoding|type)$/i;
 const PARAMETER = /;[ \t]*([\w*-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"?|([^;]*))/g;
@@ -40,6 +41,7 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
   let junkStart: number | undefined;
   let strayStart: number | undefined;
   let hasIrregularLine = false;
+  let isBase64 = false;
   for (const [line, name = ""] of ascii(part.subarray(0, 2 * MAX_HEADER)).matchAll(FIELD_OR_JUNK)) {
     const mayBeDelimiter = line.startsWith("--");
     if (/^[\r\n]+$/.test(line) || (mayBeDelimiter && junkStart !== undefined)) break;
@@ -48,7 +50,8 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
       const isBeforeMail = isMail && fields.size === 0;
       if (mayBeDelimiter || (isBeforeMail && (end > 0 || line.includes("\0")))) break;
       strayStart ??= end;
-      junkStart ??= end;
+      // A line that is no base64 can't start a body in base64. An indented one continues the junk before it.
+      if (!isBase64 || (BASE64_LINE.test(line) && !/^[ \t]/.test(line))) junkStart ??= end;
       hasIrregularLine = true;
       end += line.length;
       continue;
@@ -62,6 +65,7 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
     hasIrregularLine ||= text === undefined && DISPLAYED_FIELDS.includes(name.toLowerCase());
     values.push((text ?? ascii(raw)).replace(/[\r\n]/g, ""));
     fields.set(name.toLowerCase(), values);
+    if (values.length === 1 && /^content-transfer-encoding$/i.test(name)) isBase64 = token(values[0]) === "base64";
     end += line.length;
     ensure((junkStart ?? end) <= MAX_HEADER, "a header is too long");
   }
