@@ -64,18 +64,25 @@ pub(super) fn decode(raw: &[u8], hint: Option<&str>) -> String {
     text.replace('\u{feff}', "").replace(char::is_control, " ").trim().to_owned()
 }
 
+/// Some senders join several padded runs in one word.
 fn decode_b(text: &[u8]) -> Option<Vec<u8>> {
-    let mut padded: Vec<u8> = text.iter().copied().filter(|byte| !b"= \t".contains(byte)).collect();
-    padded.resize(padded.len().next_multiple_of(4), b'=');
-    base64_decode(&padded)
+    let mut bytes = Vec::new();
+    for run in text.split(|byte| *byte == b'=').filter(|run| !run.is_empty()) {
+        let mut padded: Vec<u8> = run.iter().copied().filter(|byte| !b" \t".contains(byte)).collect();
+        padded.resize(padded.len().next_multiple_of(4), b'=');
+        bytes.extend(base64_decode(&padded)?);
+    }
+    Some(bytes)
 }
 
 fn decode_q(text: &[u8]) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(text.len());
-    for byte in text {
+    for (index, byte) in text.iter().enumerate() {
+        let is_escape =
+            text.get(index + 1..index + 3).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit));
         match byte {
             b'_' => escaped.push(b' '),
-            b'=' => escaped.push(b'%'),
+            b'=' if is_escape => escaped.push(b'%'),
             b'%' => escaped.extend(b"%25"),
             _ => escaped.push(*byte),
         }

@@ -1,6 +1,6 @@
 // The subject of an opened mail (RFC 5322, RFC 2047).
 
-import { ascii, type Bytes, concat, decode, fromBase64, utf8 } from "../bytes.ts";
+import { ascii, type Bytes, concat, decode, fromBase64, joined, utf8 } from "../bytes.ts";
 import { fromQuotedPrintable } from "./mail.ts";
 
 /** As on the recipient's page, its text may have 16 unescaped question marks, but not the start of another word. */
@@ -20,12 +20,18 @@ export function subjectOf(mail: Bytes): string | undefined {
   return decodeWords(field.slice(field.indexOf(":") + 1).trim());
 }
 
+/** Some senders join several padded runs of base64 in one word. */
+function fromPaddedRuns(data: string): Bytes | undefined {
+  const runs = data.split(/=+/).map(fromBase64);
+  return runs.every((run) => run !== undefined) ? joined(runs) : undefined;
+}
+
 export function decodeWords(text: string): string {
   // Adjacent words of one charset are decoded together, since some programs split a character between them.
   const runs: (string | { charset: string; bytes: Bytes; raw: string })[] = [];
   let at = 0;
   for (const { 0: raw, 1: charset = "", 2: encoding = "", 3: data = "", index } of text.matchAll(WORD)) {
-    const bytes = /b/i.test(encoding) ? fromBase64(data) : fromQuotedPrintable(utf8(data.replaceAll("_", " ")));
+    const bytes = /b/i.test(encoding) ? fromPaddedRuns(data) : fromQuotedPrintable(utf8(data.replaceAll("_", " ")));
     if (!bytes) continue;
     const gap = text.slice(at, index);
     if (gap.trim() !== "") runs.push(gap);
