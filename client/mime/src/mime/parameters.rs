@@ -90,9 +90,12 @@ impl Parameters {
                 continue;
             }
             let fields: Vec<&[u8]> = value.splitn(3, |byte| *byte == b'\'').collect();
-            if let (&[charset, _language, text], None) = (fields.as_slice(), &charset_label) {
-                charset_label = Some(String::from_utf8_lossy(charset).into_owned());
-                value = text;
+            if let &[charset, _language, text] = fields.as_slice() {
+                // Some senders repeat the charset in each section.
+                let label = String::from_utf8_lossy(charset);
+                if *charset_label.get_or_insert_with(|| label.to_string()) == label {
+                    value = text;
+                }
             }
             bytes.extend(percent_decode(value));
         }

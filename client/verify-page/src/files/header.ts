@@ -135,6 +135,7 @@ export function parameter(field: string, name: string): string | undefined {
     let encoded = all.get(`${name}*${index}*`) ?? (index === 0 ? all.get(`${name}*`) : undefined);
     if (encoded !== undefined && index === 0)
       [, charset = "", encoded] = /^(?:([^']*)'[^']*')?(.*)/s.exec(encoded) ?? [];
+    else if (encoded?.startsWith(`${charset}'`)) encoded = encoded.replace(/^[^']*'[^']*'/, "");
     if (encoded !== undefined)
       sections.push(fromQuotedPrintable(utf8(encoded.replaceAll("=", "=3D").replaceAll("%", "="))));
     else if (plain !== undefined) sections.push(utf8(plain));
