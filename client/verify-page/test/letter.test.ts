@@ -159,6 +159,14 @@ test("warns of syntax that recipients read differently", () => {
   );
 });
 
+test("warns of a footer after base64", () => {
+  assert.ok(read("Content-Transfer-Encoding: base64\r\n\r\nYWJj\r\n\r\n-- \r\nfooter").isAmbiguous);
+});
+
+test("reads a raw byte in an encoded word", () => {
+  assert.deepEqual(read("Subject: =?iso-8859-1?Q?Gr\xfcn?=\r\n\r\n").header, [["subject", "Grün"]]);
+});
+
 test("drops the padding of quoted-printable lines", () => {
   const type = "text/plain; name=a; format=flowed; delsp=yes\r\nContent-Transfer-Encoding: quoted-printable";
   const mail = part(type, "9\t \r\n0=20\r\n0 =\r\nEUR");

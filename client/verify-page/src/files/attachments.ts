@@ -152,6 +152,8 @@ class LetterReader {
     const section: Section = { mediaType, name, remarks: [], content: "encoding" };
     const source = ascii(entity.body);
     this.letter.isAmbiguous ||= hasBoundary(source, boundaries) || !isStrictlyEncoded(source, encoding);
+    // The certificate's reader skips what is no base64, so it lists other bytes.
+    this.letter.isAmbiguous ||= encoding === "base64" && decoded === undefined;
 
     // The same files as in the certificate's list, unless the mail is ambiguous.
     if (!isText || name !== undefined) {

@@ -31,12 +31,18 @@ export function decodeWords(text: string): string {
   const runs: (string | { charset: string; bytes: Bytes; raw: string })[] = [];
   let at = 0;
   for (const { 0: raw, 1: charset = "", 2: encoding = "", 3: data = "", index } of text.matchAll(WORD)) {
-    const bytes = /b/i.test(encoding) ? fromPaddedRuns(data) : fromQuotedPrintable(utf8(data.replaceAll("_", " ")));
+    const spaced = data.replaceAll("_", " ");
+    // A raw 8-bit character in a word of Latin-1 was one byte.
+    const isLatin1 = /^(iso-8859-15?|windows-1252)$/i.test(charset) && !/[\u0100-\uffff]/.test(data);
+    const source = isLatin1 ? Uint8Array.from(spaced, (char) => char.charCodeAt(0)) : utf8(spaced);
+    const bytes = /b/i.test(encoding) ? fromPaddedRuns(data) : fromQuotedPrintable(source);
     if (!bytes) continue;
     const gap = text.slice(at, index);
     if (gap.trim() !== "") runs.push(gap);
     const last = runs.at(-1);
-    if (typeof last === "object" && last.charset === charset) {
+    // A word of ISO-2022-JP ends with an escape sequence, and two in a row are an error in the Encoding Standard.
+    const startsAnew = bytes[0] === 0x1b;
+    if (typeof last === "object" && last.charset.toLowerCase() === charset.toLowerCase() && !startsAnew) {
       Object.assign(last, { bytes: concat(last.bytes, bytes), raw: `${last.raw} ${raw}` });
     } else {
       runs.push({ charset, bytes, raw });
