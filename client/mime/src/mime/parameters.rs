@@ -6,6 +6,10 @@ use percent_encoding::percent_decode;
 
 use super::{charset, encoded_words};
 
+/// These end an unquoted value even without a semicolon. Any other word may belong to a file name.
+const COMMON_PARAMETERS: [&str; 7] =
+    ["boundary=", "charset=", "filename=", "format=", "name=", "size=", "type="];
+
 /// A value and its parameters.
 pub struct Parameters {
     /// In lower case, without comments: `text/plain`, `attachment`.
@@ -124,10 +128,20 @@ pub fn without_comments(field: &[u8]) -> Vec<u8> {
     value
 }
 
+fn ends_unquoted_value(rest: &[u8]) -> bool {
+    match rest {
+        [b' ' | b'\t', tail @ ..] => COMMON_PARAMETERS.iter().any(|name| {
+            tail.get(..name.len()).is_some_and(|head| head.eq_ignore_ascii_case(name.as_bytes()))
+        }),
+        _ => rest.starts_with(b";"),
+    }
+}
+
 /// The quoted or unquoted value at the start of `raw`, and what follows it.
 fn parameter_value(raw: &[u8], is_utf8: bool) -> (Vec<u8>, &[u8]) {
     let Some(mut rest) = raw.strip_prefix(b"\"") else {
-        let (value, rest) = raw.split_at(raw.iter().position(|byte| *byte == b';').unwrap_or(raw.len()));
+        let end = (0..raw.len()).find(|index| raw.get(*index..).is_some_and(ends_unquoted_value));
+        let (value, rest) = raw.split_at(end.unwrap_or(raw.len()));
         return (value.trim_ascii().to_vec(), rest);
     };
     let mut value = Vec::new();

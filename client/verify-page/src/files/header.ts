@@ -15,7 +15,12 @@ const FIELD_OR_JUNK = /([!-9;-~]+)[ \t]*:[^\n]*(?:\n[ \t][^\n]*)*\n?|[^\n]+\n?/g
 const BASE64_LINE = /^[A-Za-z0-9+/]*=*[ \t\f\r\n]*$/;
 /** Those that the recipient's page reads. */
 const CONTENT_FIELD = /^content-(disposition|id|location|transfer-encoding|type)$/i;
-const PARAMETER = /;[ \t]*([\w*-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"?|([^;]*))/g;
+/** Only common parameters need no semicolon before them. Any other word may belong to a file name. */
+const SEPARATOR = /;|[ \t](?=(?:boundary|charset|filename|format|name|size|type)=)/.source;
+const PARAMETER = new RegExp(
+  String.raw`(?:${SEPARATOR})[ \t]*([\w*-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"?|([^;]*?)(?=${SEPARATOR}|$))`,
+  "gi",
+);
 const MIME_FIELDS = ["content-type", "content-disposition", "content-transfer-encoding"];
 const DISPLAYED_FIELDS = [...MIME_FIELDS, ...HEADER_FIELDS];
 /** A parameter whose value is one word, with optional quotes or a comment. */
@@ -88,7 +93,7 @@ function isRegular(field: string): boolean {
   for (const [source, name = ""] of field.matchAll(PARAMETER)) {
     // RFC 2231: `name*`, `name*0` and `name*0*` are all the first section.
     const key = name.toLowerCase().replace(/\*(\d*)\*?$/, (_, section: string) => `*${section || "0"}`);
-    if (names.has(key)) return false;
+    if (names.has(key) || !source.startsWith(";")) return false;
     names.add(key);
     if (/^(charset|format|delsp)$/.test(key) && !WORD_PARAMETER.test(source.trimEnd())) return false;
     const controlsDecoding = /^(boundary|charset|format|delsp)\b/i.test(name);
