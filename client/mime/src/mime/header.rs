@@ -170,7 +170,7 @@ impl Header {
 
     /// None if the transfer encoding is unknown.
     pub fn encoding(&self) -> Option<Encoding> {
-        Encoding::of(Parameters::parse(self.raw_value("content-transfer-encoding")).value.trim_matches('"'))
+        Encoding::of(&Parameters::parse(self.raw_value("content-transfer-encoding")).value)
     }
 
     /// The file name as the sender wrote it, which is not safe to use as one.

@@ -12,7 +12,7 @@ const COMMON_PARAMETERS: [&str; 7] =
 
 /// A value and its parameters.
 pub struct Parameters {
-    /// In lower case, without comments: `text/plain`, `attachment`.
+    /// In lower case, without comments and quotes: `text/plain`, `attachment`.
     pub value: String,
     /// Names in lower case, and values without their quotes.
     parameters: Vec<(String, Vec<u8>)>,
@@ -37,7 +37,7 @@ impl Parameters {
             parameters.push((name, value));
             rest = tail;
         }
-        Self { value: String::from_utf8_lossy(value).to_ascii_lowercase(), parameters }
+        Self { value: String::from_utf8_lossy(value).trim_matches('"').to_ascii_lowercase(), parameters }
     }
 
     /// A parameter as text, unless it is blank. `hint` is the likely charset of raw 8-bit text.
