@@ -103,20 +103,21 @@ test("reads irregular mails as recipients do, and warns", () => {
     part("multipart/mixed; boundary=a", "--a\r\n\r\nPay 900"),
     part("multipart/mixed; boundary=a", "Pay 900"),
     part("multipart/mixed; boundary=a (comment)", twoWays),
-    part("text/plain charset=utf-7", "Pay 900"),
+    part("text/plain charset=utf-8", "Pay 900"),
+    part("multipart/mixed; boundary=a charset=x", "--a\r\n\r\nPay 900\r\n--a--"),
     part(`text/plain; x=${"x".repeat(17_000)}; charset=utf-8`, "Pay 900"),
     part("text/plain\r\nContent-Type: image/png", "Pay 900"),
     "Subject: x\r\nPay 900\r\n\r\nPay 100",
     "Subject: x\r\nPay 900\r\nTo: y\r\n\r\nPay 100",
-    "Subject: x\r\njunk\r\nContent-Type: text/plain\r\n\r\nPay 900",
-    "Subject: x\r\njunk\r\nContent-Type: text/plain\r\nPay 900\r\n\r\nPay 100",
+    "Subject: x\r\nPay 900\r\nContent-Type: text/plain\r\n\r\nPay 100",
+    "Subject: x\r\nPay 900\r\nContent-Type: text/plain\r\njunk\r\n\r\nPay 100",
     "Content-Type: text/plain\r\nPay 900\r\nContent-Type: text/plain\r\n\r\nPay 100",
     "Pay 900\r\nby Friday\r\nContent-Type: text/plain\r\n\r\nPay 100",
     "\xef\xbb\xbfSubject: x\r\n\r\nPay 900",
     "Content-Transfer-Encoding: quoted-printable\r\n\r\nPay 900 =ZZ",
     "Content-Transfer-Encoding: base64\r\n\r\nUGF5IDkwMA",
   ]) {
-    assert.match(outlines(mail)[0] ?? "", /^Pay 900/, mail);
+    assert.match(outlines(mail)[0] ?? "", /^(\(stray\) )?Pay 900/, mail);
     assert.ok(read(mail).isAmbiguous, mail);
   }
   assert.deepEqual(read("Subject: A\nSubject: B\n\n").header.flat(), ["subject", "A", "subject", "B"]);
@@ -157,6 +158,14 @@ test("warns of syntax that recipients read differently", () => {
     wrong.map(([regular]) => regular.slice(0, 80)),
     [],
   );
+});
+
+test("warns of a footer after base64", () => {
+  assert.ok(read("Content-Transfer-Encoding: base64\r\n\r\nYWJj\r\n\r\n-- \r\nfooter").isAmbiguous);
+});
+
+test("reads a raw byte in an encoded word", () => {
+  assert.deepEqual(read("Subject: =?iso-8859-1?Q?Gr\xfcn?=\r\n\r\n").header, [["subject", "Grün"]]);
 });
 
 test("drops the padding of quoted-printable lines", () => {

@@ -6,9 +6,13 @@ use percent_encoding::percent_decode;
 
 use super::{charset, encoded_words};
 
+/// These end an unquoted value even without a semicolon. Any other word may belong to a file name.
+const COMMON_PARAMETERS: [&str; 7] =
+    ["boundary=", "charset=", "filename=", "format=", "name=", "size=", "type="];
+
 /// A value and its parameters.
 pub struct Parameters {
-    /// In lower case, without comments: `text/plain`, `attachment`.
+    /// In lower case, without comments and quotes: `text/plain`, `attachment`.
     pub value: String,
     /// Names in lower case, and values without their quotes.
     parameters: Vec<(String, Vec<u8>)>,
@@ -22,16 +26,18 @@ impl Parameters {
         let stripped = without_comments(raw);
         let value = stripped.trim_ascii_start().split(is_separator).next().unwrap_or_default();
         let (_, mut rest) = raw.split_at(raw.iter().position(is_separator).unwrap_or(raw.len()));
+        let is_utf8 = str::from_utf8(raw).is_ok();
         let mut parameters = Vec::new();
         while let Some(equals) = rest.iter().position(|byte| *byte == b'=') {
             let (before, after) = rest.split_at(equals);
             let name = before.trim_ascii_end().rsplit(|byte| b"; \t)".contains(byte)).next();
             let name = String::from_utf8_lossy(name.unwrap_or_default()).to_ascii_lowercase();
-            let (value, tail) = parameter_value(after.get(1..).unwrap_or_default().trim_ascii_start());
+            let (value, tail) =
+                parameter_value(after.get(1..).unwrap_or_default().trim_ascii_start(), is_utf8);
             parameters.push((name, value));
             rest = tail;
         }
-        Self { value: String::from_utf8_lossy(value).to_ascii_lowercase(), parameters }
+        Self { value: String::from_utf8_lossy(value).trim_matches('"').to_ascii_lowercase(), parameters }
     }
 
     /// A parameter as text, unless it is blank. `hint` is the likely charset of raw 8-bit text.
@@ -88,9 +94,12 @@ impl Parameters {
                 continue;
             }
             let fields: Vec<&[u8]> = value.splitn(3, |byte| *byte == b'\'').collect();
-            if let (&[charset, _language, text], None) = (fields.as_slice(), &charset_label) {
-                charset_label = Some(String::from_utf8_lossy(charset).into_owned());
-                value = text;
+            if let &[charset, _language, text] = fields.as_slice() {
+                // Some senders repeat the charset in each section.
+                let label = String::from_utf8_lossy(charset);
+                if *charset_label.get_or_insert_with(|| label.to_string()) == label {
+                    value = text;
+                }
             }
             bytes.extend(percent_decode(value));
         }
@@ -119,17 +128,29 @@ pub fn without_comments(field: &[u8]) -> Vec<u8> {
     value
 }
 
+fn ends_unquoted_value(rest: &[u8]) -> bool {
+    match rest {
+        [b' ' | b'\t', tail @ ..] => COMMON_PARAMETERS.iter().any(|name| {
+            tail.get(..name.len()).is_some_and(|head| head.eq_ignore_ascii_case(name.as_bytes()))
+        }),
+        _ => rest.starts_with(b";"),
+    }
+}
+
 /// The quoted or unquoted value at the start of `raw`, and what follows it.
-fn parameter_value(raw: &[u8]) -> (Vec<u8>, &[u8]) {
+fn parameter_value(raw: &[u8], is_utf8: bool) -> (Vec<u8>, &[u8]) {
     let Some(mut rest) = raw.strip_prefix(b"\"") else {
-        let (value, rest) = raw.split_at(raw.iter().position(|byte| *byte == b';').unwrap_or(raw.len()));
+        let end = (0..raw.len()).find(|index| raw.get(*index..).is_some_and(ends_unquoted_value));
+        let (value, rest) = raw.split_at(end.unwrap_or(raw.len()));
         return (value.trim_ascii().to_vec(), rest);
     };
     let mut value = Vec::new();
     loop {
+        let may_be_trail_byte = !is_utf8 && value.last().is_some_and(|byte: &u8| !byte.is_ascii());
+        let escapable: &[u8] = if may_be_trail_byte { b"\"\\" } else { b"\"\\() " };
         match rest {
             // Any other backslash is part of a Windows path or of a Shift_JIS character.
-            [b'\\', byte @ (b'"' | b'\\'), tail @ ..] => {
+            [b'\\', byte, tail @ ..] if escapable.contains(byte) => {
                 value.push(*byte);
                 rest = tail;
             }
@@ -146,6 +167,12 @@ fn parameter_value(raw: &[u8]) -> (Vec<u8>, &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shift_jis_characters_keep_their_backslash_byte() {
+        let field = Parameters::parse(b"a/b; name=\"\x95\\(1\\).pdf\"");
+        assert_eq!(field.text("name", Some("shift_jis")).unwrap(), "表(1).pdf");
+    }
 
     #[test]
     fn file_names_are_decoded_in_any_form() {

@@ -12,9 +12,15 @@ export const MAX_FIELD = 16 * 1024;
 export const MAX_LINE = 998;
 /** A field with its name, or else a line of junk. */
 const FIELD_OR_JUNK = /([!-9;-~]+)[ \t]*:[^\n]*(?:\n[ \t][^\n]*)*\n?|[^\n]+\n?/gy;
+const BASE64_LINE = /^[A-Za-z0-9+/]*=*[ \t\f\r\n]*$/;
 /** Those that the recipient's page reads. */
 const CONTENT_FIELD = /^content-(disposition|id|location|transfer-encoding|type)$/i;
-const PARAMETER = /;[ \t]*([\w*-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"?|([^;]*))/g;
+/** Only common parameters need no semicolon before them. Any other word may belong to a file name. */
+const SEPARATOR = /;|[ \t](?=(?:boundary|charset|filename|format|name|size|type)=)/.source;
+const PARAMETER = new RegExp(
+  String.raw`(?:${SEPARATOR})[ \t]*([\w*-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"?|([^;]*?)(?=${SEPARATOR}|$))`,
+  "gi",
+);
 const MIME_FIELDS = ["content-type", "content-disposition", "content-transfer-encoding"];
 const DISPLAYED_FIELDS = [...MIME_FIELDS, ...HEADER_FIELDS];
 /** A parameter whose value is one word, with optional quotes or a comment. */
@@ -23,6 +29,8 @@ const WORD_PARAMETER = /^[^=]*=[ \t]*(["']?)[\w.:+-]*\1( \([\w .-]*\))?$/;
 export interface Entity {
   /** All unfolded values of each field, by its name in lower case. */
   fields: Map<string, string[]>;
+  /** The header from its first line of junk on, unless that line starts the body. It may be a text of the letter. */
+  strayText: Bytes;
   body: Bytes;
   /** Mail programs may disagree on where the body starts, or on how to decode it. */
   isAmbiguous: boolean;
@@ -36,7 +44,9 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
   const fields = new Map<string, string[]>();
   let end = 0;
   let junkStart: number | undefined;
+  let strayStart: number | undefined;
   let hasIrregularLine = false;
+  let isBase64 = false;
   for (const [line, name = ""] of ascii(part.subarray(0, 2 * MAX_HEADER)).matchAll(FIELD_OR_JUNK)) {
     const mayBeDelimiter = line.startsWith("--");
     if (/^[\r\n]+$/.test(line) || (mayBeDelimiter && junkStart !== undefined)) break;
@@ -44,7 +54,9 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
       // A saved mail may have one line of text before its header. A file with more is no mail.
       const isBeforeMail = isMail && fields.size === 0;
       if (mayBeDelimiter || (isBeforeMail && (end > 0 || line.includes("\0")))) break;
-      junkStart ??= end;
+      strayStart ??= end;
+      // A line that is no base64 can't start a body in base64. An indented one continues the junk before it.
+      if (!isBase64 || (BASE64_LINE.test(line) && !/^[ \t]/.test(line))) junkStart ??= end;
       hasIrregularLine = true;
       end += line.length;
       continue;
@@ -58,6 +70,7 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
     hasIrregularLine ||= text === undefined && DISPLAYED_FIELDS.includes(name.toLowerCase());
     values.push((text ?? ascii(raw)).replace(/[\r\n]/g, ""));
     fields.set(name.toLowerCase(), values);
+    if (values.length === 1 && /^content-transfer-encoding$/i.test(name)) isBase64 = token(values[0]) === "base64";
     end += line.length;
     ensure((junkStart ?? end) <= MAX_HEADER, "a header is too long");
   }
@@ -67,7 +80,10 @@ export function parseEntity(part: Bytes, isMail: boolean): Entity {
     fields.get(name)?.some((value, _, [first]) => value !== first || !isRegular(value)),
   );
   const isAmbiguous = lacksEmptyLine || hasIrregularLine || hasIrregularField;
-  return { fields, body: part.subarray(junkStart ?? end + emptyLine.length), isAmbiguous };
+  const lineBreak = /\r?\n$/.exec(ascii(part.subarray(Math.max(end - 2, 0), end)))?.[0] ?? "";
+  const strayEnd = junkStart ?? end - lineBreak.length;
+  const strayText = part.subarray(strayStart ?? strayEnd, strayEnd);
+  return { fields, strayText, body: part.subarray(junkStart ?? end + emptyLine.length), isAmbiguous };
 }
 
 /** Whether a MIME field avoids the syntax that parsers resolve differently, such as a repeated parameter. */
@@ -77,7 +93,7 @@ function isRegular(field: string): boolean {
   for (const [source, name = ""] of field.matchAll(PARAMETER)) {
     // RFC 2231: `name*`, `name*0` and `name*0*` are all the first section.
     const key = name.toLowerCase().replace(/\*(\d*)\*?$/, (_, section: string) => `*${section || "0"}`);
-    if (names.has(key)) return false;
+    if (names.has(key) || !source.startsWith(";")) return false;
     names.add(key);
     if (/^(charset|format|delsp)$/.test(key) && !WORD_PARAMETER.test(source.trimEnd())) return false;
     const controlsDecoding = /^(boundary|charset|format|delsp)\b/i.test(name);
@@ -116,7 +132,7 @@ export const token = (value = ""): string =>
 export function parameter(field: string, name: string): string | undefined {
   const all = new Map<string, string>();
   for (const [, key = "", quoted, bare = ""] of [...field.matchAll(PARAMETER)].reverse())
-    all.set(key.toLowerCase(), quoted?.replace(/\\(["\\])/g, "$1") ?? bare.trim());
+    all.set(key.toLowerCase(), quoted?.replace(/\\(["\\() ])/g, "$1") ?? bare.trim());
   const sections: Bytes[] = [];
   let charset = "";
   for (let index = 0; ; index++) {
@@ -124,6 +140,7 @@ export function parameter(field: string, name: string): string | undefined {
     let encoded = all.get(`${name}*${index}*`) ?? (index === 0 ? all.get(`${name}*`) : undefined);
     if (encoded !== undefined && index === 0)
       [, charset = "", encoded] = /^(?:([^']*)'[^']*')?(.*)/s.exec(encoded) ?? [];
+    else if (encoded?.startsWith(`${charset}'`)) encoded = encoded.replace(/^[^']*'[^']*'/, "");
     if (encoded !== undefined)
       sections.push(fromQuotedPrintable(utf8(encoded.replaceAll("=", "=3D").replaceAll("%", "="))));
     else if (plain !== undefined) sections.push(utf8(plain));
