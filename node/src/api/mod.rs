@@ -42,5 +42,5 @@ pub(crate) mod signature_replication;
 pub(crate) mod storage;
 pub(crate) mod watch;
 
-pub use crate::coordinator::{self, leader_progress_probes};
-pub use crate::members::{auth, error};
+use crate::coordinator;
+use crate::members::{auth, error};

@@ -23,7 +23,7 @@ use super::codec::{self, Encode};
 use super::equivocation::EquivocationCallback;
 use super::failure_detector::FailureDetector;
 use super::leader_transfer::{TransferTracker, TransferTransport};
-use super::log_store::{self, LogStore};
+use super::log_store::LogStore;
 use super::message::{self, MessageHeader};
 use super::message_filter::RaftProtocolViolation;
 use super::metrics;
@@ -340,7 +340,7 @@ impl RaftHandle {
 
     /// When this node appended the entry that is now at `index`.
     #[cfg(test)]
-    pub(crate) fn first_seen(&self, index: u64) -> Result<Option<Timestamp>, log_store::Error> {
+    pub(crate) fn first_seen(&self, index: u64) -> Result<Option<Timestamp>, super::log_store::Error> {
         self.0.log.first_seen(index)
     }
 

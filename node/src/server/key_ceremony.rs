@@ -18,7 +18,6 @@ use super::options::{incoming, raft_options, server};
 use super::{DRAIN_TIMEOUT, Error};
 use crate::api::admission::Admission;
 use crate::api::admission::layer::InFlightRequestLimiter;
-use crate::api::auth::Authenticator;
 use crate::api::raft::{RaftService, RaftTransport};
 use crate::config::{Config, credential};
 use crate::consensus::{self, VoterSet};
@@ -32,6 +31,7 @@ use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::{CeremonyFilePaths, read_proposal, state_file};
 use crate::keys;
 use crate::keys::load_credentials;
+use crate::members::auth::Authenticator;
 use crate::members::grpc_clients::{connect, consensus_client};
 use crate::store::{self, DataDir, DatabaseKind, MemoryBudget, Writer};
 

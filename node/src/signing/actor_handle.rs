@@ -23,7 +23,7 @@ use fairpost_witness::messages::quorum_certificate::{OWN_CERTIFICATE_TIMEOUT, Qu
 use fairpost_witness::signing::engine::{
     ContestedSortKey, MemberIdentity, SignedMessageRebuilder, SigningEngine, Storage as _,
 };
-use fairpost_witness::signing::persistent_state::{ReceiptArrivalRecord, SigningState, UndecidedMailState};
+use fairpost_witness::signing::persistent_state::{ReceiptArrivalRecord, SigningState};
 use fairpost_witness::signing::safety_rules::{self, MerkleTreeHead};
 use fairpost_witness::signing::vote_tally::Tally;
 use tokio::sync::{MutexGuard, oneshot, watch};
@@ -262,7 +262,10 @@ impl SigningHandle {
 
     /// This server's highest quorum certificate, first receipt time and evidence for an exchange.
     #[cfg(test)]
-    pub(crate) fn undecided_state(&self, exchange: &ExchangeId) -> Result<UndecidedMailState, Error> {
+    pub(crate) fn undecided_state(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<fairpost_witness::signing::persistent_state::UndecidedMailState, Error> {
         let rounds = self.0.storage().rounds(exchange)?;
         self.0.engine(|engine| engine.undecided_state(exchange, &rounds))
     }

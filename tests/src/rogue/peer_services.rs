@@ -16,11 +16,11 @@ use fairpost_api::v1::{
     ListUnloggedProofsRequest, ListUnloggedProofsResponse, RaftMessage, ShareResult, SuspectRequest,
     SuspectResponse,
 };
-use fairpost_node::api::auth::Authenticator;
 use fairpost_node::consensus::CodecError;
 use fairpost_node::consensus::message::{
     self, AppendResponse, ElectionRequest, ElectionResponse, MessageHeader, Vote,
 };
+use fairpost_node::members::auth::Authenticator;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::Command;
 use futures::StreamExt as _;

@@ -87,13 +87,7 @@ impl NewCa {
             );
         }
         let hsm = self.hsm.token();
-        print(&user_certificate_ca::create_for(
-            operator,
-            &self.dir,
-            &self.name,
-            &self.domains,
-            hsm.as_ref(),
-        )?)?;
+        print(&user_certificate_ca::create(operator, &self.dir, &self.name, &self.domains, hsm.as_ref())?)?;
         if operator.is_none() {
             print(
                 "For confirmations by or for a provider with many customers, create it with --operator instead.\n",

@@ -14,9 +14,7 @@ use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::View;
 
 use crate::config::Config;
-#[cfg(test)]
-pub(crate) use directory::create;
-pub use directory::{HsmToken, create_for, read_operator_id};
+pub use directory::{HsmToken, create, read_operator_id};
 pub(crate) use directory::{certificates, copy, hsm_key, issue, probe};
 
 /// Longer than any certificate is valid. A request for this many days fails with the CA's own expiry date.

@@ -17,7 +17,6 @@ mod tests;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use fairpost::Spool;
 use tokio::task::spawn_blocking;
 
 pub(crate) use bulk_writer::BulkWriter;
@@ -112,7 +111,7 @@ impl Files {
 
     /// Returns a temporary copy of the file, positioned at its start; `None` if it does not exist.
     #[cfg(test)]
-    pub(crate) async fn get(&self, name: &str) -> anyhow::Result<Option<Spool>> {
+    pub(crate) async fn get(&self, name: &str) -> anyhow::Result<Option<fairpost::Spool>> {
         let Some(content) = self.read(name).await? else { return Ok(None) };
         Ok(Some(spawn_blocking(move || content.into_spool()).await??))
     }

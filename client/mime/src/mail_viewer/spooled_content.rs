@@ -26,6 +26,7 @@ impl TempFileRange {
         Ok(Self { range, file: Arc::new(Mutex::new(file)) })
     }
 
+    #[expect(clippy::len_without_is_empty, reason = "no caller asks")]
     pub fn len(&self) -> u64 {
         self.range.end - self.range.start
     }

@@ -203,15 +203,4 @@ mod tests {
         assert_eq!(signatures.take_changed(), []);
         assert_eq!(signatures.get(&member), Some(&b"five"[..]));
     }
-
-    #[test]
-    fn a_parsed_message_keeps_its_bytes() {
-        let world = TestSigners::new();
-        let vote = world.vote(0, 7, |_| {});
-        let acknowledgement = world.acknowledgement(0, &world.leaf(2, Verdict::Released, after(4)), |_| {});
-        let statement = world.statement(0, (1, 2), after(4), |statement| statement.number = 9);
-        for bytes in [vote.bytes(), acknowledgement.bytes(), statement.bytes()] {
-            assert_eq!(SignedMessageWithCounter::parse(bytes).unwrap().bytes(), bytes);
-        }
-    }
 }

@@ -272,7 +272,7 @@ impl NewShares {
 #[derive(Clone, Debug)]
 pub struct ResharingTranscript {
     change: ApprovedChange,
-    messages: Vec<Message>,
+    pub(super) messages: Vec<Message>,
 }
 
 impl ResharingTranscript {

@@ -14,9 +14,9 @@ use fairpost_api::v1::{
     CeremonyProgress, CeremonyStep, CeremonySuspectRequest, CeremonySuspectResponse, GetProgressRequest,
     GetTranscriptRequest, RaftMessage, SubmitRequest, SubmitResponse, TranscriptPart,
 };
-use fairpost_node::api::auth::Authenticator;
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
+use fairpost_node::members::auth::Authenticator;
 use fairpost_ops::operator;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;

@@ -63,7 +63,7 @@ mod tests {
         let provider = Provider::new();
         for name in ["example.org", "post.example"] {
             let id = user_certificate_ca::read_operator_id(name).unwrap();
-            user_certificate_ca::create_for(Some(&id), &provider.folder.path().join(name), "CA", &[], None)
+            user_certificate_ca::create(Some(&id), &provider.folder.path().join(name), "CA", &[], None)
                 .unwrap();
         }
         let level = |more| check_operator_id(&provider.config(more)).map(|finding| finding.level);

@@ -178,13 +178,9 @@ fn set_up_cas(
         let directory = options.directory.join(directory);
         match source {
             Some(source) => user_certificate_ca::copy(source, &directory).map(|()| String::new()),
-            None => user_certificate_ca::create_for(
-                Some(operator),
-                &directory,
-                &name,
-                domains,
-                options.hsm.as_ref(),
-            ),
+            None => {
+                user_certificate_ca::create(Some(operator), &directory, &name, domains, options.hsm.as_ref())
+            }
         }
     };
     let domains = if options.is_provider { Vec::new() } else { vec![domain.to_owned()] };

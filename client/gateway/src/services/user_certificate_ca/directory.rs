@@ -45,23 +45,12 @@ pub fn read_operator_id(input: &str) -> anyhow::Result<OperatorId> {
     id.with_context(|| format!("{input:?} is not a valid operator ID: give your own domain"))
 }
 
-/// Like [`create_for`], without an operator ID.
-#[cfg(test)]
-pub(crate) fn create(
-    directory: &Path,
-    name: &str,
-    domains: &[String],
-    hsm: Option<&HsmToken>,
-) -> anyhow::Result<String> {
-    create_for(None, directory, name, domains, hsm)
-}
-
 /// Creates a CA for these domains, or for any address. Returns a description for the administrator.
 ///
 /// # Errors
 ///
 /// When a domain is invalid, the directory has a CA already, or the HSM fails.
-pub fn create_for(
+pub fn create(
     operator: Option<&OperatorId>,
     directory: &Path,
     name: &str,

@@ -3,7 +3,6 @@
 use std::io::{self, BufReader, Read as _, Seek as _};
 
 use anyhow::Context as _;
-use fairpost::Spool;
 use rustix::io::Errno;
 use tokio::task::spawn_blocking;
 
@@ -151,7 +150,7 @@ impl EncryptedFiles {
 
     /// Like `read`, but returns a temporary copy, which is authenticated as a whole before anybody reads from it.
     #[cfg(test)]
-    pub(crate) async fn get(&self, name: &str) -> anyhow::Result<Option<Spool>> {
+    pub(crate) async fn get(&self, name: &str) -> anyhow::Result<Option<fairpost::Spool>> {
         let Some(content) = self.read(name).await? else { return Ok(None) };
         Ok(Some(spawn_blocking(move || content.into_spool()).await??))
     }

@@ -12,7 +12,7 @@ use super::retention::BATCH_SIZE;
 use super::{Result, Store, read_count, usage};
 use crate::common::concurrently;
 use crate::model::mail_state::{IS_UNDECIDABLE, LACKS_VERDICT};
-use crate::model::{AddressOrDomain, address_hash, domain, reference};
+use crate::model::{AddressOrDomain, address_hash, reference};
 
 /// What the gateway keeps about one address, in any letter case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -107,7 +107,7 @@ impl Store {
     /// Counts what is kept about this address under its domain's current owner.
     #[cfg(test)]
     pub(crate) async fn personal_data(&self, address: &Address) -> Result<PersonalData> {
-        let ownership_period = self.ownership_period(domain(address), 0).await?;
+        let ownership_period = self.ownership_period(crate::model::domain(address), 0).await?;
         self.personal_data_in(&AddressOrDomain::Address(address.clone()), ownership_period).await
     }
 
@@ -217,7 +217,7 @@ impl Store {
     /// [`Store::erase_in`] for an address under its domain's current owner.
     #[cfg(test)]
     pub(crate) async fn erase(&self, address: &Address) -> anyhow::Result<()> {
-        let ownership_period = self.ownership_period(domain(address), 0).await?;
+        let ownership_period = self.ownership_period(crate::model::domain(address), 0).await?;
         Box::pin(self.erase_in(&AddressOrDomain::Address(address.clone()), ownership_period)).await
     }
 

@@ -12,9 +12,9 @@ use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::Instant;
 
 use crate::api::admission::Admission;
-use crate::api::auth::Authenticator;
 use crate::api::watch::WatchPermit;
 use crate::config::Limits;
+use crate::members::auth::Authenticator;
 
 /// The maximum number of in-flight requests of one member or operator.
 pub(super) const MAX_REQUESTS_PER_PEER: usize = 1024;

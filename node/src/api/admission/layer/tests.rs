@@ -21,8 +21,8 @@ use super::in_flight_limiter::{
     MAX_UNSENT_BYTES_PER_PEER, MIN_PRUNE_LENGTH, RequestSlot,
 };
 use super::*;
-use crate::api::auth::Authenticator;
 use crate::config::Limits;
+use crate::members::auth::Authenticator;
 use crate::testing::{Endless, TestSigners, until};
 
 type PendingResponse = BoxFuture<'static, http::Response<Body>>;

@@ -13,6 +13,7 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use rogues::Rogue;
 
+use super::message::{digest_of_dealings, digest_of_set};
 use super::*;
 use crate::crypto::threshold_signing::Polynomial;
 use crate::encoding::ids::Digest;
@@ -255,7 +256,7 @@ fn keys_of_an_older_attempt_are_erased_or_replaced() {
     assert!(harness.check_outcome());
     assert!(harness.disks.values().all(|disk| !old.contains(disk)));
     assert!(harness.secrets(5).is_none(), "a non-participant erases its secrets");
-    assert!((0..5).all(|member| harness.secrets(member).unwrap().attempt() == 2));
+    assert!((0..5).all(|member| harness.secrets(member).unwrap().attempt == 2));
 }
 
 #[test]
@@ -348,7 +349,7 @@ fn a_member_that_lost_its_secrets_fails_and_sends_nothing() {
     else {
         panic!("expected secrets to store");
     };
-    assert_eq!(secrets.attempt(), 2);
+    assert_eq!(secrets.attempt, 2);
     assert!(secrets.is_about(harness.proposal.digest()) && !secrets.is_about(Digest::of(b"another")));
     assert!(harness.ceremony.next(&identity(1), Some(&secrets), &mut rng).unwrap().is_empty());
 }

@@ -448,7 +448,7 @@ fn a_resharings_transcript_gives_a_late_member_its_share() {
     assert!(secrets.new_share(&old.trust_after(&new_shares)).is_some());
     // A truncated transcript.
     let (complete, mut cut) = (transcript(&approved), ResharingTranscript::new(approved.clone()));
-    complete.messages().split_last().unwrap().1.iter().for_each(|message| cut.push(message.clone()));
+    complete.messages.split_last().unwrap().1.iter().for_each(|message| cut.push(message.clone()));
     assert!(matches!(cut.check(&old.trust), Err(TranscriptError::Unshared)));
     let replay_after =
         |later: &ResharingTranscript, earlier: &ResharingTranscript, replayed: &ResharingTranscript| {
@@ -465,7 +465,7 @@ fn a_resharings_transcript_gives_a_late_member_its_share() {
 
 #[test]
 fn a_resharing_has_participants_once_it_has_begun() {
-    assert!(OldKey::new((1, 0), (3, 0), 1).start().participants().is_empty());
+    assert!(OldKey::new((1, 0), (3, 0), 1).start().0.participants().is_empty());
     let harness = reshare((1, 0), (3, 0), 1, 0, NO_FAULTS);
-    assert_eq!(Resharing(harness.ceremony.clone()).participants(), [0, 1, 2]);
+    assert_eq!(harness.ceremony.participants(), [0, 1, 2]);
 }

@@ -11,7 +11,7 @@ use super::answers::PICKUP;
 use super::fixture::QueueGateway;
 use crate::delivery::evidence;
 use crate::model::{Mail, Stage};
-use crate::services::user_certificate_ca::{create_for, read_operator_id};
+use crate::services::user_certificate_ca::{create, read_operator_id};
 use crate::testing::{send, stored_file};
 
 const CAVEAT: &str = "no record of this answer";
@@ -117,7 +117,7 @@ async fn a_later_visit_never_becomes_the_record() {
 async fn former_cas_are_distinguished_from_other_providers() {
     let directory = tempfile::tempdir().unwrap();
     let create = |path: &Path, operator: &str| {
-        create_for(Some(&read_operator_id(operator).unwrap()), path, "Pickup", &[], None).unwrap()
+        create(Some(&read_operator_id(operator).unwrap()), path, "Pickup", &[], None).unwrap()
     };
     for (operator, is_own) in [("post.example", true), ("other.example", false)] {
         let answering_ca = directory.path().join(operator);
