@@ -65,6 +65,12 @@ class Layers(unittest.TestCase):
             self.assertIn("store/a imports api", problems({"node/src/store/a.rs": code}), code)
             self.assertEqual(problems({"node/src/server/a.rs": code}), "")
 
+    def test_only_what_another_crate_names_is_public(self):
+        export = {"node/src/store/a.rs": "pub const fn flush() {}\nfn f() { flush() }"}
+        self.assertIn("no other crate uses flush", problems(export | {"ops/src/lib.rs": "// flush"}))
+        for user in ("ops/src/lib.rs", "node/src/main.rs", "node/tests/a.rs"):
+            self.assertEqual(problems(export | {user: "fn f() { flush() }"}), "", user)
+
     def test_a_module_at_the_root_is_refused(self):
         self.assertIn("stray is not a", problems({"proto/src/lib.rs": "mod stray;", "proto/src/stray.rs": ""}))
 
