@@ -70,6 +70,8 @@ class Layers(unittest.TestCase):
         self.assertIn("no other crate uses flush", problems(export | {"ops/src/lib.rs": "// flush"}))
         for user in ("ops/src/lib.rs", "node/src/main.rs", "node/tests/a.rs"):
             self.assertEqual(problems(export | {user: "fn f() { flush() }"}), "", user)
+        program = {"node/src/main.rs": "mod cli;", "node/src/cli.rs": "fn f() { flush() }"}
+        self.assertNotIn("flush", problems(export | program))
 
     def test_a_module_at_the_root_is_refused(self):
         self.assertIn("stray is not a", problems({"proto/src/lib.rs": "mod stray;", "proto/src/stray.rs": ""}))

@@ -56,7 +56,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// The exchange's record and quorum certificate from the latest bundle that another member has sent, if its
     /// evidence is still stored.
-    pub fn bundle_record(
+    pub(crate) fn bundle_record(
         &self,
         exchange: &ExchangeId,
     ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, F::Error> {
