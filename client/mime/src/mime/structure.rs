@@ -136,6 +136,11 @@ impl<R: BufRead> Scanner<R> {
             self.boundaries.push(spellings);
             self.skip_content()?;
             preamble = self.content_since(start);
+            // The first delimiter decides the spelling. The other one may be an ordinary line of a part.
+            let line = self.line.strip_prefix(b"--").unwrap_or_default().trim_ascii_end();
+            if let Some(spellings) = self.boundaries.last_mut() {
+                spellings.retain(|boundary| boundary == line || line.strip_suffix(b"--") == Some(boundary));
+            }
             while self.delimiter() == Some(Delimiter::NextPart(depth)) {
                 self.read_next_line()?;
                 let Some(part) = self.read_entity(part_type)? else { return Ok(None) };

@@ -13,7 +13,7 @@ import { type Entity, MAX_FIELD, MAX_LINE, parameter, token } from "./header.ts"
 import { HtmlFilter } from "./html/filter.ts";
 import { decodeTransfer, field, isUuencode, type Part, parseParts } from "./parts.ts";
 import { extractPictures, PictureResolver, pictureType } from "./pictures.ts";
-import { decodeWords, subjectOf } from "./subject.ts";
+import { decodeWords, hasIrregularWord, subjectOf } from "./subject.ts";
 
 /** For all texts of a mail together. HTML source is far longer than its text if it embeds pictures. */
 const [MAX_SOURCE_BYTES, MAX_CHARACTERS] = [8 * MIB, 1_000_000];
@@ -97,7 +97,7 @@ class LetterReader {
       for (const [index, value] of (root.entity.fields.get(field) ?? []).entries()) {
         const text = decodeWords(value.trim());
         this.letter.header.push([field, text]);
-        this.letter.isAmbiguous ||= index > 0 || utf8(value).length > MAX_FIELD || /=\?[^?]*\?[bq]\?/i.test(text);
+        this.letter.isAmbiguous ||= index > 0 || utf8(value).length > MAX_FIELD || hasIrregularWord(value);
       }
     }
     this.visit(root, { boundaries: [], parentType: "", index: 0, isOtherAlternative: false });
@@ -152,8 +152,9 @@ class LetterReader {
     const section: Section = { mediaType, name, remarks: [], content: "encoding" };
     const source = ascii(entity.body);
     this.letter.isAmbiguous ||= hasBoundary(source, boundaries) || !isStrictlyEncoded(source, encoding);
-    // The certificate's reader skips what is no base64, so it lists other bytes.
-    this.letter.isAmbiguous ||= encoding === "base64" && decoded === undefined;
+    // The certificate's reader decodes what it can, so it lists other bytes.
+    this.letter.isAmbiguous ||= (encoding === "base64" || isUuencode(encoding)) && decoded === undefined;
+    this.letter.isAmbiguous ||= names.some((encoded) => hasIrregularWord(encoded ?? ""));
 
     // The same files as in the certificate's list, unless the mail is ambiguous.
     if (!isText || name !== undefined) {

@@ -95,6 +95,8 @@ function isRegular(field: string): boolean {
     const key = name.toLowerCase().replace(/\*(\d*)\*?$/, (_, section: string) => `*${section || "0"}`);
     if (names.has(key) || !source.startsWith(";")) return false;
     names.add(key);
+    // Only the first section may name a charset.
+    if (/\*[1-9]\d*\*$/.test(name) && source.split("'").length > 2) return false;
     if (/^(charset|format|delsp)$/.test(key) && !WORD_PARAMETER.test(source.trimEnd())) return false;
     const controlsDecoding = /^(boundary|charset|format|delsp)\b/i.test(name);
     if (controlsDecoding && (name.includes("*") || /[^\t -~]|\\|=\?/.test(source))) return false;

@@ -47,11 +47,15 @@ function splitMultipart(body: Bytes, spellings: string[]): { preamble: Bytes; pa
   const usable = [...new Set(spellings)].filter((boundary) => boundary !== "" && boundary.length <= MAX_LINE);
   if (usable.length === 0) return { preamble: body, parts: [] };
   const literals = usable.map((boundary) => boundary.replace(/\W/g, "\\$&")).join("|");
-  const delimiter = new RegExp(`(?:^|\\r?\\n)--(?:${literals})(--)?(?=([ \\t\\f\\r]{0,${MAX_LINE}}(?:\\n|$)))`, "g");
+  const delimiter = new RegExp(`(?:^|\\r?\\n)--(${literals})(--)?(?=([ \\t\\f\\r]{0,${MAX_LINE}}(?:\\n|$)))`, "g");
   const chunks: Bytes[] = [];
   let start = 0;
   let epilogue: Bytes | undefined;
-  for (const { 0: line, 1: isLast, 2: lineEnd = "", index } of ascii(body).matchAll(delimiter)) {
+  let firstSpelling: string | undefined;
+  for (const { 0: line, 1: spelling, 2: isLast, 3: lineEnd = "", index } of ascii(body).matchAll(delimiter)) {
+    // The first delimiter decides the spelling. The other one may be an ordinary line of a part.
+    firstSpelling ??= spelling;
+    if (spelling !== firstSpelling) continue;
     ensure(chunks.push(body.subarray(start, index)) <= MAX_PARTS, "too many parts");
     start = index + line.length + lineEnd.length;
     if (isLast) {

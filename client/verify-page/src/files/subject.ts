@@ -26,6 +26,10 @@ function fromPaddedRuns(data: string): Bytes | undefined {
   return runs.every((run) => run !== undefined) ? joined(runs) : undefined;
 }
 
+/** Whether mail programs may read an encoded word differently: it is malformed, or has a raw 8-bit character. */
+export const hasIrregularWord = (text: string): boolean =>
+  /=\?[^?]*\?[bq]\?/i.test(decodeWords(text)) || /=\?[^?]*\?q\?[^?]*[\u0080-\uffff]/i.test(text);
+
 export function decodeWords(text: string): string {
   // Adjacent words of one charset are decoded together, since some programs split a character between them.
   const runs: (string | { charset: string; bytes: Bytes; raw: string })[] = [];
