@@ -99,13 +99,14 @@ impl PageContentBuilder<'_> {
         if let Some(summary) = &facts.mail_summary {
             let mut rows: Vec<_> =
                 summary.subject.iter().map(|subject| self.row("subject", subject.clone())).collect();
-            if let Some(attachments) = &summary.attachments {
-                let names: Vec<_> = attachments.iter().map(|file| file.name.as_deref()).collect();
-                rows.push(self.attachment_names(&names, 0));
-            }
-            if !rows.is_empty() {
-                blocks.extend([LayoutBlock::Heading(texts.get("content")), LayoutBlock::Rows(rows)]);
-            }
+            rows.push(match &summary.attachments {
+                Some(attachments) => {
+                    let names: Vec<_> = attachments.iter().map(|file| file.name.as_deref()).collect();
+                    self.attachment_names(&names, 0)
+                }
+                None => self.row("attachments", texts.get("unlisted-attachments")),
+            });
+            blocks.extend([LayoutBlock::Heading(texts.get("content")), LayoutBlock::Rows(rows)]);
         }
         blocks.extend(self.unproved_statements(max_events));
         blocks.extend([

@@ -29,7 +29,7 @@ pub struct SealedPart {
     pub mark: DetectionMethod,
     /// The media type in its header; `None` if the input was the bare attachment.
     pub media_type: Option<String>,
-    /// Its file name, without control characters.
+    /// Its file name, without control characters. Raw bytes that are not UTF-8 are read as Windows-1252.
     pub name: Option<String>,
     /// How deeply it was nested in forwarded mails.
     pub forwarded: usize,

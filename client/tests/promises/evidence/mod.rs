@@ -48,19 +48,23 @@ struct PostedMail {
 
 impl PostedMail {
     async fn new() -> Self {
+        Self::with_letter(LETTER).await
+    }
+
+    async fn with_letter(letter: &[u8]) -> Self {
         let world = MockCluster::new();
         let nodes = Arc::new(world.serve([Honest; 4]));
-        Self::post(world.write_files(), world, nodes).await
+        Self::post(world.write_files(), world, nodes, letter).await
     }
 
     /// Seals and posts another mail in the same cluster.
     async fn another(&self) -> Self {
-        Self::post(self.folder.clone(), Arc::clone(&self.world), Arc::clone(&self._nodes)).await
+        Self::post(self.folder.clone(), Arc::clone(&self.world), Arc::clone(&self._nodes), LETTER).await
     }
 
-    async fn post(folder: PathBuf, world: Arc<MockCluster>, nodes: Arc<JoinSet<()>>) -> Self {
+    async fn post(folder: PathBuf, world: Arc<MockCluster>, nodes: Arc<JoinSet<()>>, letter: &[u8]) -> Self {
         let (mut sealed, mut opening, card) = (Vec::new(), Vec::new(), world.card());
-        let (to, mail) = (Addressee::Card(&card), Cursor::new(LETTER));
+        let (to, mail) = (Addressee::Card(&card), Cursor::new(letter));
         seal_with_opening(
             &world.sender,
             to,

@@ -172,3 +172,13 @@ fn terms_can_name_a_one_time_key() {
     assert_eq!(sealed.terms.recipient.key, Some(key.key_id()));
     assert!(checked.is_err());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: needs Poppler"]
+async fn the_certificate_says_why_attachments_are_unlisted() {
+    let level = |depth| format!("Content-Type: multipart/mixed; boundary={depth}\r\n\r\n--{depth}\r\n");
+    let letter = "Subject: Deep\r\n".to_owned() + &(0..50).map(level).collect::<String>();
+    let posted = PostedMail::with_letter(letter.as_bytes()).await;
+    let pdf = posted.posting_certificate().describe_mail().write_with_mail(Cursor::new(&posted.sealed));
+    assert_has(&posted.pdf_text(&pdf.unwrap()), &["Deep", "not listed, because the mail has too many parts"]);
+}

@@ -49,7 +49,8 @@ impl MailListing {
             ("Message-ID", quoted(&self.message_id, "none")),
         ];
         let Some(attachments) = &self.attachments else {
-            rows.push(("Attachments", "NOT LISTED: too many parts. Save the mail with --output".to_owned()));
+            let reason = "NOT LISTED: too many parts, or nested too deeply. Save the mail with --output";
+            rows.push(("Attachments", reason.to_owned()));
             return rows;
         };
         for Attachment { name, bytes, sha256 } in attachments {

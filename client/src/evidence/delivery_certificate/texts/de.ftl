@@ -100,6 +100,7 @@ certificate-attachment-value = { $name } ({ $bytes } Bytes)
 certificate-unnamed = ohne Namen
 certificate-attachments = Anhänge
 certificate-no-attachments = keine
+certificate-unlisted-attachments = nicht aufgeführt, weil die Nachricht zu viele oder zu tief verschachtelte Teile hat
 certificate-more-attachments = { $count } weitere, die hier nicht aufgeführt sind
 
 ## The provider's word

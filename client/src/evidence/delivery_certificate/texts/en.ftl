@@ -94,6 +94,7 @@ certificate-attachment-value = { $name } ({ $bytes } bytes)
 certificate-unnamed = without a name
 certificate-attachments = Attachments
 certificate-no-attachments = none
+certificate-unlisted-attachments = not listed, because the mail has too many parts or nests them too deeply
 certificate-more-attachments = { $count } more, which are not listed here
 
 ## The provider's word

@@ -97,6 +97,7 @@ certificate-attachment-value = { $name } ({ $bytes } bytes)
 certificate-unnamed = sin nombre
 certificate-attachments = Adjuntos
 certificate-no-attachments = ninguno
+certificate-unlisted-attachments = no figuran, porque el mensaje tiene demasiadas partes o están demasiado anidadas
 certificate-more-attachments = { $count } más, que no figuran aquí
 
 ## The provider's word

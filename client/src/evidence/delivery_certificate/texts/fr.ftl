@@ -97,6 +97,7 @@ certificate-attachment-value = { $name } ({ $bytes } octets)
 certificate-unnamed = sans nom
 certificate-attachments = Pièces jointes
 certificate-no-attachments = aucune
+certificate-unlisted-attachments = non énumérées, car le message a trop de parties ou les imbrique trop profondément
 certificate-more-attachments = { $count } autres, non énumérées ici
 
 ## The provider's word

@@ -98,6 +98,7 @@ certificate-attachment-value = { $name } ({ $bytes } byte)
 certificate-unnamed = senza nome
 certificate-attachments = Allegati
 certificate-no-attachments = nessuno
+certificate-unlisted-attachments = non elencati, perché il messaggio ha troppe parti o troppi livelli
 certificate-more-attachments = altri { $count }, non elencati qui
 
 ## The provider's word
