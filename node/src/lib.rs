@@ -7,6 +7,8 @@
 //! witness decides it, [`store`] persists it, and [`signing`] signs it. [`server`] wires the parts together, as set in
 //! [`config`]. ARCHITECTURE.md has a table of all modules.
 
+#![allow(rustdoc::private_intra_doc_links, reason = "maintainers read these docs beside the source")]
+
 pub mod api;
 pub mod config;
 pub mod consensus;

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use fairpost::client::{self, Client};
 use fairpost::trust::ViewConflict;
 use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer};
 use fairpost_api::v1::admin_client::AdminClient;
@@ -175,17 +174,8 @@ impl Cluster {
     }
 }
 
-/// The newest trust file that any server of this cluster has, or `trust` itself if none answers.
-///
-/// # Errors
-///
-/// If a member's address is invalid.
-pub(crate) async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
-    Ok(Client::new(trust, client::Options::default())?.latest_trust().await)
-}
-
-/// Like `latest_trust`, but for a command that is about to call the members: each call times out after `timeout`, and
-/// the slowest `f` members are not awaited.
+/// The newest trust file that the members have, or `trust` itself if none answers. Each call times out after `timeout`,
+/// and the slowest `f` members are not awaited.
 pub async fn newest_trust(trust: Trust, timeout: Duration) -> Trust {
     newest_trust_from(None, trust, timeout).await.0
 }

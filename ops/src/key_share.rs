@@ -147,16 +147,8 @@ impl ServerAdminAccess {
 }
 
 impl LocalServerKeyShare {
-    /// Loads the local node with this configuration. Calls to it authenticate with its own identity key.
-    ///
-    /// # Errors
-    ///
-    /// If the node's files are inconsistent.
-    pub(crate) fn open(config: &Path, timeout: Duration) -> Result<Self, Error> {
-        Self::with_settings(Config::load_from_outside(config).map_err(settings::Error::from)?, timeout)
-    }
-
-    /// Like [`Self::open`], for the member's newest epoch.
+    /// Loads the newest epoch of the local node with this configuration. Calls to it authenticate with its own identity
+    /// key.
     ///
     /// # Errors
     ///
@@ -165,7 +157,7 @@ impl LocalServerKeyShare {
         Self::with_settings(local_servers::load_newest(config)?, timeout)
     }
 
-    /// Like [`Self::open`], for the settings of one epoch.
+    /// Like [`Self::open_newest`], for the settings of one epoch.
     ///
     /// # Errors
     ///

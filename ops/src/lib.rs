@@ -32,6 +32,8 @@
 //!
 //! The binary has one file per subcommand in `commands`. Each only parses arguments, calls this library and prints.
 
+#![allow(rustdoc::private_intra_doc_links, reason = "maintainers read these docs beside the source")]
+
 pub mod alarm;
 pub mod audit;
 pub mod backup;

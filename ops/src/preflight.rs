@@ -41,17 +41,8 @@ impl Error {
     }
 }
 
-/// Reads the configuration at `path` and every file that it names, and checks that a node would start and sign with
-/// them.
-///
-/// # Errors
-///
-/// If it would not.
-pub(crate) fn validate(path: &Path) -> Result<Config, Error> {
-    check(Config::load_from_outside(path).map_err(settings::Error::from)?)
-}
-
-/// Like [`validate`], for each epoch that the next start would run, oldest first.
+/// Reads the configuration at `path` and every file that it names, for each epoch that the next start would run, oldest
+/// first.
 ///
 /// # Errors
 ///
@@ -60,7 +51,7 @@ pub fn validate_all(path: &Path) -> Result<Vec<Config>, Error> {
     local_servers::running(path)?.iter().map(|server| check(local_servers::load(path, server)?)).collect()
 }
 
-/// Like [`validate`], for settings that are already loaded.
+/// Checks that a node would start and sign with these settings.
 pub(crate) fn check(config: Config) -> Result<Config, Error> {
     let config = settings::check(config)?;
     let ceremony = CeremonyFilePaths::new(&config);

@@ -65,25 +65,9 @@ pub enum Error {
 ///
 /// # Errors
 ///
-/// If a file is none of these, or the files do not match.
-pub(crate) fn read_all(paths: &[PathBuf], cluster: ClusterId) -> Result<Option<ApprovedRevocation>, Error> {
-    combine(paths, cluster, &[])
-}
-
-/// Like [`read_all`], for the cluster of this view.
-///
-/// # Errors
-///
-/// Also if the certificate is one of the view's trust anchors.
+/// If a file is none of these, the files do not match, or the certificate is one of the view's trust anchors.
 pub fn read_for(view: &View, paths: &[PathBuf]) -> Result<Option<ApprovedRevocation>, Error> {
-    combine(paths, view.cluster(), view.anchors())
-}
-
-fn combine(
-    paths: &[PathBuf],
-    cluster: ClusterId,
-    anchors: &[Anchor],
-) -> Result<Option<ApprovedRevocation>, Error> {
+    let (cluster, anchors) = (view.cluster(), view.anchors());
     let (mut approved, mut last_crl): (Option<ApprovedRevocation>, _) = (None, None);
     for path in paths {
         let file = load(path)?;

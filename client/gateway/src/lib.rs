@@ -19,6 +19,8 @@
 //! - A mail's subject, content and evidence are stored encrypted for the gateway's keys; its addresses, times,
 //!   Message-ID and delivery events are not. By default, no evidence is deleted before the content.
 
+#![allow(rustdoc::private_intra_doc_links, reason = "maintainers read these docs beside the source")]
+
 pub mod admin;
 pub mod common;
 pub mod config;

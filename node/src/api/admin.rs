@@ -19,14 +19,15 @@ use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::admission::Admission;
-use super::auth::{Authenticator, Reads};
-use super::error::GrpcResult;
-use super::{alarms, error, feature_level, misbehavior, revocation};
+use super::{alarms, feature_level, misbehavior, revocation};
 use crate::consensus::LeaderTransferError;
 use crate::disk_space;
 use crate::host::fair_semaphore::spawn_blocking_with;
 use crate::host::log_output;
 use crate::keys::Passphrase;
+use crate::members::auth::{Authenticator, Reads};
+use crate::members::error;
+use crate::members::error::GrpcResult;
 use crate::telemetry::LocalStatus;
 
 /// The maximum time for which a node declines leadership after it is told to step down.

@@ -3,10 +3,11 @@
 use fairpost_api::v1::{AcknowledgeAlarmRequest, AcknowledgeAlarmResponse};
 use tonic::{Request, Response};
 
-use super::auth::Authenticator;
-use super::error::GrpcResult;
-use super::{error, misbehavior};
+use super::misbehavior;
 use crate::host::clock;
+use crate::members::auth::Authenticator;
+use crate::members::error;
+use crate::members::error::GrpcResult;
 use crate::telemetry::LocalStatus;
 use crate::telemetry::alarm_acknowledgements::Acknowledgement;
 use crate::telemetry::cluster_health::AlarmKind;

@@ -9,8 +9,8 @@ use fairpost_proto::trust::Trust;
 use tokio::sync::watch;
 use tonic::{Request, Response};
 
-use super::error::GrpcResult;
 use crate::host::clock;
+use crate::members::error::GrpcResult;
 
 pub(crate) struct ClusterService {
     pub name: String,

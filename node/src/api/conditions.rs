@@ -4,8 +4,8 @@ use fairpost_api::v1::conditions_server::Conditions;
 use fairpost_api::v1::{GetConditionsRequest, NodeConditions};
 use tonic::{Request, Response};
 
-use super::auth::{Authenticator, Reads};
-use super::error::GrpcResult;
+use crate::members::auth::{Authenticator, Reads};
+use crate::members::error::GrpcResult;
 use crate::telemetry::LocalStatus;
 
 pub(crate) struct ConditionsService {

@@ -26,10 +26,11 @@ use tonic::service::Routes;
 use tonic::{Request, Status};
 use tower::{Service, ServiceExt as _};
 
-use super::auth::Authenticator;
+use super::audit;
 use super::mail_requests::MailRequestService;
-use super::{audit, error};
 use crate::coordinator::RequestCoordinator;
+use crate::members::auth::Authenticator;
+use crate::members::error;
 use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::joining::JoiningServer;
 use crate::telemetry::{Acknowledgements, Gauges};

@@ -11,7 +11,7 @@ use tonic::Status;
 use tracing::debug;
 
 use super::coordinator::RequestCoordinator;
-use super::error;
+use crate::members::error;
 
 /// How long to wait before an upgrade is resubmitted.
 const RESUBMIT_INTERVAL: Duration = Duration::from_millis(200);

@@ -18,10 +18,10 @@ use tracing::info;
 
 use super::audit::export::{self, CHUNK_BYTES};
 use super::audit::past_epochs::PastEpochLogExport;
-use super::auth::{Authenticator, Reads};
-use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::fair_semaphore::spawn_blocking_with;
+use crate::members::auth::{Authenticator, Reads};
+use crate::members::error::{self, GrpcResult};
 
 /// The limit on concurrent exports and pages for one caller.
 const MAX_EXPORTS_PER_CALLER: usize = 2;

@@ -35,10 +35,10 @@ use super::admission::concurrency_limit::AdmissionPermit;
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
 use super::coordinator::{RequestCoordinator, VerifiedRequest, WaitingRequest};
-use super::error::{self, GrpcResult};
 use super::watch::WatchStreamLimiter;
 use crate::host::clock;
 use crate::host::trace_spans::{TARGET, step};
+use crate::members::error::{self, GrpcResult};
 use crate::signing;
 use crate::store::VerifiedThresholdSignature;
 

@@ -5,7 +5,7 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::KeyId;
 use tonic::Status;
 
-use super::error;
+use crate::members::error;
 use crate::signing::misbehavior::{MisbehaviorKind, MisbehaviorReporter};
 use crate::signing::refusals::RefusalRecord;
 

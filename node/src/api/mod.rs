@@ -43,4 +43,3 @@ pub(crate) mod storage;
 pub(crate) mod watch;
 
 use crate::coordinator;
-use crate::members::{auth, error};

@@ -29,15 +29,15 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::{Instrument as _, Span, debug_span};
 
 use super::admission::Admission;
-use super::auth::Authenticator;
 use super::coordinator::RequestCoordinator;
-use super::error::{self, GrpcResult};
 use super::mail_requests::caller_timeout;
 use crate::consensus::{MAX_SUSPICIONS, PeerLogComparison, PeerLogPosition, sequencer};
 use crate::direct_rounds::CallError;
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::trace_spans::{self, TARGET, step};
 use crate::members::VoteReceiver;
+use crate::members::auth::Authenticator;
+use crate::members::error::{self, GrpcResult};
 use crate::members::wire_format::{
     self, MAX_ENTRIES_FROM_DISK, MAX_HEADERS_PER_CALL, check_count, encode_vote, parse_acknowledgement,
     parse_bundle, parse_vote,

@@ -32,14 +32,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::auth::Authenticator;
-use super::error::GrpcResult;
 use crate::consensus::message_filter::RaftProtocolViolation;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::wait_for_shutdown;
 use crate::members::MemberChannel;
+use crate::members::auth::Authenticator;
+use crate::members::error::GrpcResult;
 use crate::members::grpc_clients::{self, connect, consensus_client};
 use crate::telemetry::cluster_health::explain;
 
@@ -160,7 +160,7 @@ fn to_response(
             };
             let kind = (from, discriminant(&refusal), rule);
             throttled!(log_throttle, kind => warn, from, %refusal, "rejected a Raft message");
-            super::error::count_rejection("raft");
+            crate::members::error::count_rejection("raft");
             Err(Status::invalid_argument(refusal.to_string()))
         }
     }

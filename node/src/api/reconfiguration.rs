@@ -23,13 +23,13 @@ use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
-use super::auth::Authenticator;
 use super::epoch_routing::{EpochRoutingTable, GrpcServicesOfEpoch, PendingEpoch};
-use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::keyed_lock::KeyedLock;
 use crate::host::{background_work, clock, staggered_start};
 use crate::keys::Passphrase;
+use crate::members::auth::Authenticator;
+use crate::members::error::{self, GrpcResult};
 use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::reconfiguration::joining::{self, JoiningServer};

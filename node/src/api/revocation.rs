@@ -13,7 +13,7 @@ use tonic::Status;
 use tracing::debug;
 
 use super::coordinator::RequestCoordinator;
-use super::error;
+use crate::members::error;
 use crate::store::Ledger;
 
 /// How long to wait before a revocation is resubmitted.

@@ -7,7 +7,7 @@ use fairpost_witness::ledger::MailOutcomeLookup as _;
 use tonic::{Request, Response};
 
 use super::epoch_routing::{EpochRoutingTable, epoch_not_begun_error};
-use super::error::{self, GrpcResult};
+use crate::members::error::{self, GrpcResult};
 
 pub(crate) struct RevocationsService {
     pub engines: EpochRoutingTable,

@@ -14,8 +14,8 @@ use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
 use super::admission::{Admission, Client};
-use super::auth::Authenticator;
-use super::error::{self, GrpcResult};
+use crate::members::auth::Authenticator;
+use crate::members::error::{self, GrpcResult};
 use crate::members::wire_format::{encode_token, parse_exchange_id, parse_token};
 use crate::messages::{ReplicatedThresholdSignature, TOKENS};
 use crate::signing::signature_replication::ReplicationHandle;

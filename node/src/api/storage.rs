@@ -5,8 +5,8 @@ use fairpost_api::v1::{GetStorageStatusRequest, StartScrubRequest, StartScrubRes
 use fairpost_proto::ids::KeyId;
 use tonic::{Request, Response};
 
-use super::auth::{Authenticator, Reads};
-use super::error::GrpcResult;
+use crate::members::auth::{Authenticator, Reads};
+use crate::members::error::GrpcResult;
 use crate::scrub::Scrubber;
 
 pub(crate) struct StorageService {

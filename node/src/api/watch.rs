@@ -50,11 +50,11 @@ use super::admission::concurrency_limit::ConcurrencyWindow;
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, ClientQuotaKey};
 use super::coordinator::{RequestCoordinator, VerifiedRequest, WaitingRequest};
-use super::error;
 use super::mail_requests::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::shutdown::wait_for_shutdown;
+use crate::members::error;
 use crate::store::VerifiedThresholdSignature;
 
 /// The keepalive interval, at which "undecided" is repeated.

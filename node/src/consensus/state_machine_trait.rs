@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 /// A fatal state machine error. The node stops: it must not act on a state that it could not store.
 #[derive(Debug, thiserror::Error)]
 #[error("{doing}: {source}")]
-pub(crate) struct Error {
+pub struct Error {
     /// The operation that failed.
     pub doing: &'static str,
     pub source: Box<dyn std::error::Error + Send + Sync>,

@@ -58,7 +58,7 @@ pub struct Member {
 
 /// The current leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Leader {
+pub struct Leader {
     pub id: u64,
     /// Name and address, if this node knows the member.
     pub member: Option<Member>,

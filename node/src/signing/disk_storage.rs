@@ -33,7 +33,7 @@ use crate::store::Ledger;
 
 /// Why there is no share or certificate.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub enum Error {
     #[error(transparent)]
     Refused(#[from] RefusalToSign),
     /// Signing is disabled on this server.

@@ -88,11 +88,6 @@ impl DataDir {
             || DatabaseKind::ALL.iter().any(|store| path.join(store.name()).exists())
     }
 
-    #[cfg(test)]
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
     /// Opens one of its databases with these columns, and creates it if needed.
     ///
     /// # Errors

@@ -55,7 +55,7 @@ use crate::ledger::EpochTimeRange;
 pub struct VerifiedThresholdSignature([u8; Token::SIZE]);
 
 impl VerifiedThresholdSignature {
-    pub(crate) const fn to_bytes(&self) -> [u8; Token::SIZE] {
+    pub(crate) const fn to_bytes(self) -> [u8; Token::SIZE] {
         self.0
     }
 }
@@ -232,12 +232,6 @@ impl Ledger {
     /// The feature level that applies to the next entry.
     pub(crate) fn level(&self, view: &View) -> FeatureLevel {
         self.recorded_level(view).max(FeatureLevel::OLDEST)
-    }
-
-    /// All revocations, in their original encoding.
-    #[cfg(test)]
-    pub(crate) fn revocations(&self) -> Result<Vec<Vec<u8>>, Error> {
-        revocations::all(&self.generation().database)
     }
 
     pub(super) fn revoked(&self) -> &RevokedCertificates {

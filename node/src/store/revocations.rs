@@ -116,13 +116,6 @@ fn load(database: &Database, in_force: &RevocationsInForce) -> Result<HashSet<Di
     Ok(revoked)
 }
 
-/// All revocations, in their original encoding.
-#[cfg(test)]
-pub(super) fn all(database: &Database) -> Result<Vec<Vec<u8>>, Error> {
-    let rows = database.prefix(META, REVOCATION_PREFIX, ScanOrder::Ascending)?;
-    rows.map(|revocation| Ok(revocation?.1.into_vec())).collect()
-}
-
 /// When a certificate's revocation was recorded; `None` if a version before 0.2.0 recorded it.
 pub(super) fn revoked_at(database: &Database, certificate: &Digest) -> Result<Option<Timestamp>, Error> {
     let millis = database.get(META, [REVOKED_AT_PREFIX, certificate.as_bytes()].concat())?;

@@ -65,14 +65,6 @@ impl WriteOps {
         self.add(WriteOp::DeleteRange { column, from, to }, bytes)
     }
 
-    /// Appends all operations of `other`.
-    #[cfg(test)]
-    pub(crate) fn append(&mut self, other: Self) -> &mut Self {
-        self.bytes = self.bytes.saturating_add(other.bytes);
-        self.list.extend(other.list);
-        self
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }

@@ -16,6 +16,8 @@
 //! | [`denial`] | when a server may answer that there is no verdict |
 //! | [`keys`] | that a member's keys sign nothing else |
 
+#![allow(rustdoc::private_intra_doc_links, reason = "maintainers read these docs beside the source")]
+
 /// Whether a test of the simulation has disabled one of these rules for this member. Always `false` in the product.
 macro_rules! is_rule_disabled_in_test {
     ($storage:expr, $($rule:ident)|+) => {{

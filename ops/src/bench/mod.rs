@@ -146,7 +146,7 @@ pub struct Options {
     pub disk: Option<PathBuf>,
 }
 
-/// Further settings, for [`run_with`].
+/// Further settings, for [`run`].
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct LongRunOptions {
@@ -169,12 +169,7 @@ pub enum StopCondition {
 pub type Progress = Arc<dyn Fn(&str, usize, usize) + Send + Sync>;
 
 /// Runs the benchmark, blocking the calling thread.
-pub(crate) fn run(options: &Options, cluster: &Cluster, progress: Progress) -> Result<Report, Error> {
-    run_with(options, LongRunOptions::default(), cluster, progress)
-}
-
-/// Like [`run`], with further settings.
-pub fn run_with(
+pub fn run(
     options: &Options,
     long_run: LongRunOptions,
     cluster: &Cluster,

@@ -68,7 +68,7 @@ impl RunCommand for Bench {
         let cluster = self.cluster.open()?;
         let mut long_run = LongRunOptions::default();
         (long_run.until_flat, long_run.prepare) = (self.until_flat, self.prepare.unwrap_or(0) as usize);
-        let report = bench::run_with(&options, long_run, &cluster, progress());
+        let report = bench::run(&options, long_run, &cluster, progress());
         if io::stderr().is_terminal() {
             eprint!("\r\x1b[K");
         }

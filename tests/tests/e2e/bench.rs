@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_ops::bench::{LongRunOptions, Options, Progress, StopCondition, run_with};
+use fairpost_ops::bench::{LongRunOptions, Options, Progress, StopCondition};
 use fairpost_tests::{Cluster, CommandOutput, Settings, ctl};
 use serde_json::Value;
 use tokio::process::Command;
@@ -252,7 +252,9 @@ async fn connections_lost_during_verification_spoil_no_run() {
     });
     let mut long_run = LongRunOptions::default();
     long_run.prepare = 150;
-    let running = tokio::task::spawn_blocking(move || run_with(&options, long_run, &operator, progress));
+    let running = tokio::task::spawn_blocking(move || {
+        fairpost_ops::bench::run(&options, long_run, &operator, progress)
+    });
 
     let resume = paused.recv().await;
     for node in 0..4 {

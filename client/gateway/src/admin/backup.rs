@@ -103,18 +103,18 @@ async fn open_journal(config: &Config, read_only_database: &Database) -> anyhow:
     Database::open_unmigrated(&config.database()).await
 }
 
-/// Restores the backup in `directory` into the configured database and files. The database must be empty or missing.
 #[cfg(test)]
 pub(crate) async fn restore(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
     Box::pin(restore_after_failure(config, directory, None)).await
 }
 
-/// Like [`restore`]. Given `failed_at`, the time when the service failed, certificates state lost records only until
-/// then, and an outage afterwards.
+/// Restores the backup in `directory` into the configured database and files. Given `failed_at`, the time when the
+/// service failed, certificates state lost records only until then, and an outage afterwards.
 ///
 /// # Errors
 ///
-/// Also when that time is in the future, or before the backup.
+/// When the backup is incomplete, damaged or of a newer version, the database is not empty, or that time is in the
+/// future or before the backup.
 pub async fn restore_after_failure(
     config: &Config,
     directory: &Path,

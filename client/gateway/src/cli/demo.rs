@@ -82,7 +82,7 @@ impl Demo {
             true => drop(print(&format!("{}\n", settings.json()))),
             false => print_line(&format!("\nFor programs that use the HTTP API:\n{}", settings.exports())),
         };
-        std::process::exit(block_on(Box::pin(demo::run_with(&options, mode, print_line, announce)))?)
+        std::process::exit(block_on(Box::pin(demo::run(&options, mode, print_line, announce)))?)
     }
 }
 

@@ -116,8 +116,8 @@ impl Files {
         Ok(Some(spawn_blocking(move || content.into_spool()).await??))
     }
 
-    /// Like `get`, but without a temporary copy if the file is local or large. Beyond its header, a large file must
-    /// be read on a thread that may block.
+    /// The file's content, or `None` if it does not exist. Beyond its header, a large file must be read on a thread
+    /// that may block.
     ///
     /// # Errors
     ///

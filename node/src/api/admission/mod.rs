@@ -57,11 +57,11 @@ use tonic::{Request, Status};
 use self::concurrency_limit::ConcurrencyWindow;
 use self::layer::InFlightRequestPermit;
 use self::retry_backoff::{BASE_RETRY_DELAY, RejectedClients};
-use super::error;
 use crate::config::Limits;
 pub(crate) use crate::coordinator::ClientQuotaKey;
 use crate::host::fair_queue::{QueueFull, QueueLimits, RequestLimits};
 use crate::host::fair_semaphore::{FairPermit, FairSemaphore, spawn_blocking_with};
+use crate::members::error;
 
 /// How many rejections are remembered, and how many are held back at once.
 const MAX_TRACKED_REJECTIONS: usize = 4096;

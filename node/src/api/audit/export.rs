@@ -16,10 +16,10 @@ use tokio::task::spawn_blocking;
 use tonic::Status;
 
 use super::{AuditDataSources, ledger_replaced_error};
-use crate::api::error::{self, internal};
 use crate::history_replication::{entry_of, record_of_leaf};
 use crate::host::background_work::BackgroundThrottle;
 use crate::host::shutdown::wait_for_shutdown;
+use crate::members::error::{self, internal};
 
 /// The approximate size of a chunk in bytes. A chunk exceeds it by at most one record.
 pub(in crate::api) const CHUNK_BYTES: usize = 256 * 1024;

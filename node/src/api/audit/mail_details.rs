@@ -11,8 +11,8 @@ use fairpost_witness::ledger::DecidedMailRecord;
 use tonic::Status;
 
 use super::{AuditDataSources, ledger_replaced_error, verdict_code};
-use crate::api::error::internal;
 use crate::host::clock;
+use crate::members::error::internal;
 
 pub(super) fn details(
     source: &AuditDataSources,

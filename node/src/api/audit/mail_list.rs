@@ -11,7 +11,7 @@ use fairpost_witness::signing::vote_tally::Tally;
 use tonic::Status;
 
 use super::verdict_code;
-use crate::api::error::{bad_field, internal};
+use crate::members::error::{bad_field, internal};
 use crate::signing::{self, SigningHandle};
 use crate::store::Ledger;
 

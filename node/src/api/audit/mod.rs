@@ -31,11 +31,11 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
-use super::auth::{Authenticator, Reads};
 use super::epoch_routing::{EpochRoutingTable, named_epoch};
-use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::fair_semaphore::spawn_blocking_with;
+use crate::members::auth::{Authenticator, Reads};
+use crate::members::error::{self, GrpcResult};
 use crate::members::wire_format;
 use crate::signing::{self, signature_replication};
 use crate::store::Ledger;

@@ -9,9 +9,9 @@ use tonic::Status;
 use super::export::{CHUNK_BYTES, LogChunkReader, requested_range};
 use super::ledger_replaced_error;
 use super::mail_details::add_record;
-use crate::api::error::{self, internal};
 use crate::history_replication;
 use crate::host::clock;
+use crate::members::error::{self, internal};
 use crate::store::{self, EpochImportStatus, PastEpochStore};
 
 pub(in crate::api) struct PastEpochLogExport {

@@ -10,7 +10,7 @@ use tonic::{Code, Streaming};
 use tonic_types::StatusExt as _;
 
 use super::verify_peer_responses::{is_valid_outcome, is_valid_proof};
-use crate::api::error::GrpcResult;
+use crate::members::error::GrpcResult;
 
 /// The successful response to a call that can be forwarded.
 pub(super) trait ForwardedResponse: Send + 'static {

@@ -41,8 +41,8 @@ use super::verify_peer_responses::is_valid_outcome;
 use super::{claimed_terms, evidence_deleted_error, request_timeout, wire_state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{EpochRoutingTable, GrpcServicesOfEpoch, epoch_not_begun_error};
-use crate::api::error::{self, GrpcResult};
 use crate::host::{clock, cores};
+use crate::members::error::{self, GrpcResult};
 use crate::telemetry::Acknowledgements;
 use crate::{coordinator, history_replication};
 

@@ -25,9 +25,9 @@ use tracing::debug;
 use super::claimed_terms;
 use super::compare_peer_responses::{ForwardedResponse, ResponseComparisonKey, ResponseTally};
 use crate::api::epoch_routing::GrpcServicesOfEpoch;
-use crate::api::error;
 use crate::history_replication::{self, Peer};
 use crate::members::MemberChannel;
+use crate::members::error;
 
 const FORWARDED_HEADER: &str = "fairpost-forwarded";
 

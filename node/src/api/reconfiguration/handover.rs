@@ -17,11 +17,11 @@ use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::{ReconfigurationService, malformed, run_blocking, wrong_epoch_error};
-use crate::api::auth::Reads;
 use crate::api::epoch_routing::GrpcServicesOfEpoch;
-use crate::api::error::{self, GrpcResult};
 use crate::config::Config;
 use crate::keys::{KeyShareAvailability, KeyShareFile, KeyShareProvider as _};
+use crate::members::auth::Reads;
+use crate::members::error::{self, GrpcResult};
 use crate::reconfiguration::boundary::Boundary;
 use crate::reconfiguration::joining::{self, JoiningServer};
 use crate::reconfiguration::revocations::{self, collector};

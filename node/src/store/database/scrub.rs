@@ -35,11 +35,6 @@ impl Ledger {
     pub(crate) fn path(&self) -> PathBuf {
         self.generation().database.path().to_owned()
     }
-
-    #[cfg(test)]
-    pub(crate) fn is_damaged(&self) -> bool {
-        damage::reason(self.generation().database.path()).is_some()
-    }
 }
 
 impl Database {

@@ -84,12 +84,13 @@ pub struct Options {
     pub log: Arc<OnceLock<fs::File>>,
 }
 
-/// Like [`run()`]. Calls `announce` when everything is ready, and returns the exit code of [`Options::command`].
+/// Runs the demo. `print_line` receives the output for the user. Calls `announce` when everything is ready, and returns
+/// the exit code of [`Options::command`].
 ///
 /// # Errors
 ///
-/// Also when it is interrupted before the command has started.
-pub async fn run_with(
+/// When a component can't be started, or the demo is interrupted before the command has started.
+pub async fn run(
     options: &Options,
     mode: DemoMode,
     print_line: impl Fn(&str),

@@ -95,7 +95,6 @@ impl<M> SubmittedMail<M> {
     }
 }
 
-/// Seals and stores a submitted mail, and queues its delivery.
 #[cfg(test)]
 pub(crate) async fn certify(
     gateway: &Gateway,
@@ -104,7 +103,8 @@ pub(crate) async fn certify(
     Ok(Box::pin(submit(gateway, submission)).await?.0)
 }
 
-/// Like [`certify`], and also tells if the mail was submitted before, so that nothing was sent now.
+/// Seals and stores a submitted mail, and queues its delivery. Also tells if the mail was submitted before, so that
+/// nothing was sent now.
 pub(crate) async fn submit(
     gateway: &Gateway,
     submission: SubmittedMail<impl Into<SpooledBuffer>>,
@@ -135,7 +135,7 @@ async fn admit(
     Ok(Pending::New(Box::new(AdmittedMail { validated, plan })))
 }
 
-/// Checks whether [`certify`] would reject `copies` copies of this mail, without storing anything.
+/// Checks whether [`submit`] would reject `copies` copies of this mail, without storing anything.
 pub(crate) async fn check(
     gateway: &Gateway,
     submission: SubmittedMail<impl Into<SpooledBuffer>>,

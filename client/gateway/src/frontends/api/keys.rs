@@ -48,11 +48,12 @@ pub(crate) async fn add_for(
     Ok((key, secret))
 }
 
-/// Like [`add`], but first records the administrator's action in the journal. Returns the secret.
+/// Records the administrator's action in the journal, and then adds a key. Returns the secret.
 ///
 /// # Errors
 ///
-/// As for [`add`], and when the domain is inactive: the key would read its former owner's mails.
+/// When `owner` is not in a customer domain, or `name` is empty, long or has control characters. Also when the domain
+/// is inactive: the key would read its former owner's mails.
 pub async fn grant(
     database: &Database,
     config: &Config,

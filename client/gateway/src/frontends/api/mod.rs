@@ -17,7 +17,7 @@
 //!
 //! # Guarantees
 //!
-//! - A mail goes through [`certify`](crate::delivery::certify_mail::certify) like one from a mail program, and is
+//! - A mail goes through [`submit`](crate::delivery::certify_mail::submit) like one from a mail program, and is
 //!   stored before the response is sent.
 //! - A key sees its owner's mails. It does not learn that others exist (`others_mails_are_not_found`).
 //! - A key for sending reaches no received mail, and a key for receiving no sent one (`tests::receiving`).

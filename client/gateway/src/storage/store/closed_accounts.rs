@@ -100,7 +100,7 @@ impl Store {
             .with_context(|| format!("--former {index}: {domain} has {closed_count} closed accounts"))
     }
 
-    /// What [`Store::close_account`] would affect.
+    /// What [`Store::close_account_at`] would affect.
     ///
     /// # Errors
     ///
@@ -123,7 +123,6 @@ impl Store {
         rows.iter().map(|row| row.try_get("identity")).collect()
     }
 
-    /// Ends all access of a domain's owner, and hides his mails from later ones, in one transaction.
     #[cfg(test)]
     pub(crate) async fn close_account(&self, domain: &str) -> anyhow::Result<()> {
         self.close_account_at(domain, None).await
@@ -159,11 +158,12 @@ impl Store {
         Ok(newest_mail_at.max(now))
     }
 
-    /// Like [`Store::close_account`]. What was created after the time `at` stays with the next owner.
+    /// Ends all access of a domain's owner, and hides his mails from later ones, in one transaction. What was created
+    /// after the time `at` stays with the next owner.
     ///
     /// # Errors
     ///
-    /// Also those of [`Store::closing_time`].
+    /// When the database can't be written or has a newer schema, and those of [`Store::closing_time`].
     pub async fn close_account_at(&self, domain: &str, at: Option<Timestamp>) -> anyhow::Result<()> {
         self.database.expect_known_schema().await?;
         let closed_at = self.closing_time(domain, at).await?;

@@ -116,7 +116,6 @@ impl Store {
         Ok(has_no_row.then(|| Orphan { exchange, from, to, files: files.to_vec(), created }))
     }
 
-    /// The files without a row that erasing this address removes. Another customer's mail to it is that customer's.
     #[cfg(test)]
     pub(crate) async fn orphaned_files_of(
         &self,
@@ -126,7 +125,7 @@ impl Store {
         self.orphaned_files_in(&AddressOrDomain::Address(address.clone()), is_customer).await
     }
 
-    /// Like [`Store::orphaned_files_of`], also for a domain.
+    /// The files without a row that erasing these users removes. Another customer's mail to them is that customer's.
     ///
     /// # Errors
     ///

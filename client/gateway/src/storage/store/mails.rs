@@ -14,14 +14,11 @@ use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, TimelineEventKind, domain};
 
 impl Store {
-    /// Stores a sealed mail with its tasks. Returns `false`, and changes nothing, if a mail with its fingerprint
-    /// exists.
     #[cfg(test)]
     pub(crate) async fn add_mail(&self, mail: &Mail, tasks: &[Task]) -> sqlx::Result<bool> {
         self.add_mail_for(mail, None, tasks).await
     }
 
-    /// Like `add_mail`, and also stores the `delivery` if the recipient picks the mail up here.
     #[cfg(test)]
     pub(crate) async fn add_mail_for(
         &self,
@@ -32,7 +29,8 @@ impl Store {
         self.add_sealed_mail(mail, None, delivery, tasks).await
     }
 
-    /// Like `add_mail_for`, and also stores a copy of the sealed mail's header.
+    /// Stores a sealed mail with its tasks, a copy of its header, and the `delivery` if the recipient picks it up here.
+    /// Returns `false`, and changes nothing, if a mail with its fingerprint exists.
     pub(crate) async fn add_sealed_mail(
         &self,
         mail: &Mail,

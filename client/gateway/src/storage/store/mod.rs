@@ -109,11 +109,12 @@ impl Store {
         Ok(Self::new(database, Files::open(files).await?, cipher))
     }
 
-    /// Like `open`, but it creates no database. For a dry run, nothing is created, migrated or probed.
+    /// Opens an existing database, which it migrates, and the directory or bucket for files. For a dry run, nothing is
+    /// created, migrated or probed.
     ///
     /// # Errors
     ///
-    /// Also when there is no database, or a dry run finds an older schema.
+    /// When either can't be reached or written, there is no database, or a dry run finds an older schema.
     pub async fn open_for(
         database: &str,
         files: &str,

@@ -33,7 +33,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use self::queue::{AdmissionQueue, AdmissionRequest};
-use crate::api::error;
+use crate::members::error;
 
 /// How long a request waits in the queue at most: longer than an election takes.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -29,8 +29,8 @@ pub(crate) use self::in_flight_limiter::InFlightRequestPermit;
 use self::in_flight_limiter::PerPeerMemoryLimit;
 use super::Client;
 use super::retry_backoff::BASE_RETRY_DELAY;
-use crate::api::error;
 use crate::api::http_body_observer::{BodyFramePoll, observe_body};
+use crate::members::error;
 
 /// The services for members and operators alone.
 const RESTRICTED_SERVICES: &[&str] = &[

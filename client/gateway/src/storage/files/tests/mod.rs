@@ -6,6 +6,7 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use fairpost::Spool;
 use fairpost_fixtures::seaweed;
 use rusty_s3::Credentials;
 
