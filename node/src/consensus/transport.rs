@@ -60,7 +60,7 @@ pub trait Transport: Clone + Send + Sync + 'static {
     /// Asks how much of a snapshot the member has already: [`RaftHandle::held`](super::RaftHandle::held).
     fn held(&self, to: u64, member: &Member) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
-    /// Sends a snapshot, in chunks of at most [`CHUNK_BYTES`](super::CHUNK_BYTES), to
+    /// Sends a snapshot, in chunks of at most [`CHUNK_BYTES`](super::network::CHUNK_BYTES), to
     /// [`RaftHandle::install_snapshot`](super::RaftHandle::install_snapshot).
     fn install_snapshot(
         &self,

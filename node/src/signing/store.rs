@@ -6,7 +6,7 @@
 //! - It belongs to one key share. A share that is bound to another store, or whose store is lost, does not sign
 //!   ([`Store::open`]; `a_share_without_its_store_does_not_sign`).
 //! - A choice applies only to the leaves for which it was made, whatever the ledger now has under that sequence number
-//!   ([`Store::chosen`]; `a_stored_ballot_applies_only_to_its_own_leaves`).
+//!   ([`Store::own_ballot`]; `a_stored_ballot_applies_only_to_its_own_leaves`).
 //! - Votes, promises, statements, acknowledgements, certificates and first-seen receipts are synced before the write
 //!   returns. A promise, its statement, and the openings of earlier rounds are written atomically.
 //! - Blame and its clearing survive a restart (`Store::blame_records`;
@@ -27,8 +27,8 @@
 //!   `retention_drops_the_evidence_of_undecided_mails`).
 //! - A certificate can be proved without the ledger in which it formed ([`Store::put_certificates`];
 //!   `a_statement_reports_a_certificate_of_a_lost_ledger`).
-//! - An exchange's stored certificates can be listed, however the ledger has changed since ([`Store::held`];
-//!   `a_certificate_of_another_log_is_known`).
+//! - An exchange's stored certificates can be listed, however the ledger has changed since
+//!   (`a_certificate_of_another_log_is_known`).
 
 mod direct_rounds;
 mod forked_log_entries;

@@ -13,7 +13,7 @@ pub const MAX_SECRET_BYTES: u64 = 64 * 1024;
 /// The variable with the numeric id of a group that may read and write secret files, such as a pod's `fsGroup`.
 pub(crate) const SECRETS_GROUP: &str = "FAIRPOST_SECRETS_GROUP";
 
-/// Whether nobody has access to this file but its owner and the group in [`SECRETS_GROUP`].
+/// Whether nobody has access to this file but its owner and the group in `FAIRPOST_SECRETS_GROUP`.
 pub fn is_private(file: &Metadata) -> bool {
     let has_trusted_group = || env::var(SECRETS_GROUP).is_ok_and(|group| group.parse() == Ok(file.gid()));
     file.mode() & 0o007 == 0 && (file.mode() & 0o070 == 0 || has_trusted_group())

@@ -131,7 +131,7 @@ impl Incoming {
         Self::behind_proxies(listeners, config, options, is_known_peer, TrustedProxies::default())
     }
 
-    /// Like [`Self::of_listeners`], and accepts the PROXY protocol from `proxies`. All limits then apply to the
+    /// Like `of_listeners`, and accepts the PROXY protocol from `proxies`. All limits then apply to the
     /// clients' addresses.
     pub fn behind_proxies(
         listeners: impl Stream<Item = TcpListener> + Send + 'static,

@@ -163,7 +163,7 @@ pub struct KeyShareDealing {
 pub struct ShareCheckReport {
     /// The attempt that this message belongs to.
     pub context: AttemptContext,
-    /// [`digest_of_dealings`] of all of them, in the log's order.
+    /// `digest_of_dealings` of all of them, in the log's order.
     pub dealings: Digest,
     /// The ascending indices of the dealings without a valid row. The member confirms its row of all others.
     pub complaints: Vec<u16>,
@@ -187,7 +187,7 @@ pub struct DisputedShareReveal {
 pub struct AcceptedDealersVote {
     /// The attempt that this message belongs to.
     pub context: AttemptContext,
-    /// [`digest_of_set`] of the qualified dealings, in the log's order.
+    /// `digest_of_set` of the qualified dealings, in the log's order.
     pub set: Digest,
 }
 

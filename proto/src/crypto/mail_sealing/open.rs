@@ -22,7 +22,7 @@ pub struct DecryptedMail {
 
 /// Opens a body: writes the mail, and compares it at its end with the `content` that the terms commit to.
 ///
-/// `lock` is the stanza's ([`Stanza::lock_in_the_open`], [`Stanza::lock_for`], or what a party disclosed of it), and
+/// `lock` is the stanza's (`Stanza::lock_in_the_open`, [`Stanza::lock_for`], or what a party disclosed of it), and
 /// `token` is the cluster's for the release of this exchange, which the caller has verified. Until this returns `Ok`,
 /// nothing that it wrote may be forwarded.
 ///
