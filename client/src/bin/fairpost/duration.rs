@@ -8,10 +8,13 @@ const MAX_SECONDS: u64 = 100 * 366 * 86_400;
 
 /// Parses a positive duration in whole seconds. Months and years are refused, because their lengths vary.
 pub(crate) fn span(text: &str) -> Result<Span, String> {
-    let parsed = text.trim().parse::<jiff::Span>();
+    // systemd and others write M for months.
+    let has_months = text.split(|char: char| !char.is_alphabetic()).any(|unit| unit == "M");
+    let parsed = text.trim().to_ascii_lowercase().parse::<jiff::Span>();
     let duration = parsed.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
     let seconds = duration.ok().and_then(|duration| u64::try_from(duration.as_secs()).ok());
-    seconds.filter(|seconds| (1..=MAX_SECONDS).contains(seconds)).map(Span::from_seconds).ok_or_else(|| {
+    let seconds = seconds.filter(|seconds| !has_months && (1..=MAX_SECONDS).contains(seconds));
+    seconds.map(Span::from_seconds).ok_or_else(|| {
         format!("{text:?} is not a duration from 1s to a century; expected one such as 5m, 12h, 30d, 2w or 14 days")
     })
 }
@@ -33,7 +36,7 @@ mod tests {
         for (texts, seconds) in [
             (["90s", "90 sec", "1m 30s"], 90),
             (["5m", "5min", "5 minutes"], 300),
-            (["36h", " 36 hours ", "1d 12h"], 129_600),
+            (["36h", " 36 Hours ", "1d 12h"], 129_600),
             (["2w", "14 days", "2 weeks"], 1_209_600),
         ] {
             for text in texts {
