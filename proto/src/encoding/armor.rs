@@ -59,8 +59,11 @@ pub enum Error {
         problem: String,
     },
     /// A BEGIN line has other dashes, spaces or letter case.
-    #[error("an editor or mail program has altered the -----BEGIN line: use the original file")]
-    AlteredMarker,
+    #[error("an editor or mail program has altered -----BEGIN in line {line}: use the original file")]
+    AlteredMarker {
+        /// The number of the first such line.
+        line: usize,
+    },
     /// The text has NUL bytes.
     #[error("the file is UTF-16 without a byte order mark, or no text at all: save it as UTF-8")]
     UnmarkedUtf16,
@@ -110,17 +113,19 @@ pub fn decode(label: &'static str, text: &str) -> Result<Vec<u8>, Error> {
 /// Explains why a block was not found in `text`: fails if a BEGIN line is altered, or in UTF-16.
 pub fn check_markers(text: &str) -> Result<(), Error> {
     let is_altered = |line: &str| {
+        if !line.trim_end().ends_with(|char: char| matches!(char, '-' | '\u{2010}'..='\u{2015}')) {
+            return false;
+        }
         let upper_case = Zeroizing::new(line.to_ascii_uppercase());
         let is_marker = upper_case.contains("BEGIN")
-            && ["FAIRPOST", "KEY", "CERTIFICATE"].into_iter().any(|word| upper_case.contains(word))
-            && line.trim_end().ends_with(|char: char| matches!(char, '-' | '\u{2010}'..='\u{2015}'));
+            && ["FAIRPOST", "KEY", "CERTIFICATE"].into_iter().any(|word| upper_case.contains(word));
         let label = line.split_once("-----BEGIN ").and_then(|(_, rest)| rest.split_once("-----"));
         is_marker && label.is_none_or(|(label, _)| !label.is_ascii() || label.contains(char::is_lowercase))
     };
     if text.contains("B\0E\0G\0I\0N") {
         Err(Error::UnmarkedUtf16)
-    } else if text.lines().any(is_altered) {
-        Err(Error::AlteredMarker)
+    } else if let Some(index) = text.lines().position(is_altered) {
+        Err(Error::AlteredMarker { line: index + 1 })
     } else {
         Ok(())
     }
@@ -188,13 +193,27 @@ fn is_space(char: char) -> bool {
 /// Decodes UTF-8, or UTF-16 with a byte order mark, and converts CRLF to LF. Invalid bytes become U+FFFD, which suits a
 /// search for blocks; settings need [`checked_text`].
 pub fn text(bytes: &[u8]) -> String {
-    UTF_8.decode(bytes).0.replace("\r\n", "\n")
+    with_lf(UTF_8.decode(bytes).0.into_owned())
+}
+
+/// Converts CRLF in place, because the text of a binary file already has three times its size.
+fn with_lf(text: String) -> String {
+    let mut bytes = text.into_bytes();
+    bytes.dedup_by(|next, previous| {
+        let is_crlf = [*previous, *next] == *b"\r\n";
+        if is_crlf {
+            *previous = b'\n';
+        }
+        is_crlf
+    });
+    // Removing ASCII leaves the text valid.
+    String::from_utf8(bytes).unwrap_or_default()
 }
 
 /// Like [`text`], but fails if that would change a setting. A comment in TOML's syntax may have any bytes.
 pub fn checked_text(bytes: &[u8]) -> Result<String, Error> {
     let (text, _, has_invalid_bytes) = UTF_8.decode(bytes);
-    let text = text.replace("\r\n", "\n");
+    let text = with_lf(text.into_owned());
     if text.contains('\0') {
         Err(Error::UnmarkedUtf16)
     } else if text.lines().any(|line| line.contains('\r')) {
@@ -401,7 +420,8 @@ mod tests {
     fn an_altered_marker_is_named_but_prose_is_not() {
         let card = encode(CARD, b"card");
         for (plain, altered) in [("-----", "\u{2014}"), ("BEGIN", "Begin"), ("CARD", "Card"), ("-B", "- B")] {
-            assert_eq!(decode(CARD, &card.replace(plain, altered)), Err(Error::AlteredMarker), "{altered}");
+            let text = format!("Hello,\n{}", card.replace(plain, altered));
+            assert_eq!(decode(CARD, &text), Err(Error::AlteredMarker { line: 2 }), "{altered}");
         }
         for text in
             ["Begin Fairpost Card", "--- Begin forwarded message ---", "-----BEGIN FAIRPOST CARDS-----"]
