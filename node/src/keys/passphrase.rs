@@ -22,7 +22,7 @@ const MAX_BYTES: usize = 1024;
 pub enum Error {
     #[error("a passphrase must have 1 to {MAX_BYTES} bytes, but this one has {found}")]
     Length { found: usize },
-    #[error("the passphrase is not valid UTF-8")]
+    #[error("the passphrase is not valid UTF-8: save its file as UTF-8")]
     Text,
     #[error("wrong passphrase")]
     Wrong,

@@ -121,6 +121,9 @@ pub struct Recipient {
 }
 
 /// The terms of one exchange, with the bytes that they were read from.
+///
+/// They dereference to their fields, such as `sender.address`, `recipient.address`, `created` and `expires`, which is
+/// the deadline.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DeliveryTerms {
     fields: UncheckedTerms,

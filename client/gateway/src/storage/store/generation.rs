@@ -26,9 +26,10 @@ const ADVANCE_SQL: &str = "INSERT INTO event_feed (id, last_number) VALUES (2, $
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the database is older than the stored files, so it may lack mails that were sent. If it was restored or replaced, \
-     stop all gateways and run `fairpost-gateway after-restore`. Otherwise correct `database` and `files`, or run \
-     `fairpost-gateway restore`: see docs/gateway/restore.md"
+    "the database is older than the stored files, so it may lack mails that were sent. If a restore was \
+     interrupted, repeat it. If the database was restored or replaced with other tools, stop all gateways and run \
+     `fairpost-gateway after-restore`. Otherwise correct `database` and `files`, or run `fairpost-gateway restore`: see \
+     docs/gateway/restore.md"
 )]
 pub(crate) struct OlderDatabase;
 
