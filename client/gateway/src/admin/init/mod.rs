@@ -200,7 +200,7 @@ fn set_up_cas(
     if !instructions.is_empty() {
         instructions = format!(
             "Send the new CA certificates to the cluster's operators. No mail can be certified until they have added\n\
-             them, and you have replaced cluster.trust with their new one.\n\n{instructions}\n"
+             them.\n\n{instructions}\n"
         );
     }
     Ok((RECIPIENT_CA_DIRECTORY, instructions))

@@ -58,7 +58,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// Those of `declare_outage`, and when there is no such record, or it has been corrected before.
+    /// Those of `declare_outage`, and when there is no such outage, or it has been corrected before.
     pub async fn correct_outage(
         &self,
         id: &str,
@@ -72,6 +72,12 @@ impl Store {
             self.outage_records().await?.into_iter().find(|stored| stored.id().as_deref() == Some(id));
         let old_record = old_record
             .with_context(|| format!("no record has the ID {id:?}: see `fairpost-gateway outage list`"))?;
+        // Without this record, certificates would pass off an incomplete timeline as whole.
+        ensure!(
+            old_record.kind != OutageKind::RecordsLost,
+            "the records of this period were lost in a restore, which no correction changes. If the service was down \
+             during a part of it, declare that with `fairpost-gateway outage add`"
+        );
         let mut new_record = None;
         if let Some((began, ended)) = period {
             let outage = Outage { began, ended, ..old_record.outage.clone() };

@@ -177,3 +177,21 @@ async fn a_restore_invents_no_outage() {
         );
     }
 }
+
+#[tokio::test]
+async fn no_correction_retracts_lost_records() {
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let store = &gateway.store;
+    let (began, failed) = (minutes_ago(600), minutes_ago(30));
+    store.record_service_up(Service::Gateway, began).await.unwrap();
+    store.database().prepare_after_restore(Some(began), None, fairpost::now()).await.unwrap();
+    let lost = store.outage_records().await.unwrap().remove(0);
+    assert_eq!(lost.kind, OutageKind::RecordsLost);
+    for period in [None, Some((began, failed))] {
+        let refusal = store.correct_outage(&lost.id().unwrap(), period, "typo", false).await.unwrap_err();
+        assert!(refusal.to_string().contains("outage add"), "{refusal}");
+    }
+    store.declare_outage(&Outage { began: failed, ..lost.outage.clone() }).await.unwrap();
+    let kinds = store.outage_records().await.unwrap().into_iter().map(|record| record.kind);
+    assert_eq!(kinds.collect::<Vec<_>>(), [OutageKind::RecordsLost, OutageKind::Outage]);
+}
