@@ -135,6 +135,13 @@ async fn rules_that_miss_certified_mail_are_found() {
 
 #[tokio::test]
 #[ignore = "system, ci: needs Postfix"]
+async fn short_queue_ids_are_found() {
+    let fault = ("\nenable_long_queue_ids = yes", "", Severity::Warning, "loses the delivery reports");
+    assert_found("enable_long_queue_ids", &[fault]).await;
+}
+
+#[tokio::test]
+#[ignore = "system, ci: needs Postfix"]
 async fn a_missing_or_late_delay_warning_is_found() {
     let shipped = "  -o delay_warning_time=1h\n";
     let faults = [

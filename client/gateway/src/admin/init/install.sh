@@ -1,6 +1,6 @@
 #!/bin/sh
 # Adds the files in postfix/ to Postfix and OpenDKIM, and gives this directory to the gateway's user. Run it once, as
-# root. It changes nothing for ordinary mail.
+# root. For ordinary mail it changes only the form of queue IDs.
 set -eu
 cd "$(dirname "$0")/postfix"
 
@@ -31,7 +31,7 @@ for name in $lists; do
     [ -z "$(postconf -hx "$name")" ] || postconf "$name"
 done > /etc/postfix/before-fairpost.cf
 # shellcheck disable=SC2086
-postconf -X $lists
+postconf -X $lists enable_long_queue_ids
 { echo; cat main.cf; } >> /etc/postfix/main.cf
 sh add-port.sh submission
 extend() {

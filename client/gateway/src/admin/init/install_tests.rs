@@ -41,8 +41,13 @@ mod system {
     #[test]
     #[ignore = "system, ci: needs Postfix and OpenDKIM"]
     fn limits_and_relay_domains_stay() {
-        let root = install("relay_domains = backup.example\nmessage_size_limit = 52428800", "");
-        assert_eq!(shell(&root, "postconf -h message_size_limit enable_long_queue_ids 2>&1"), "52428800\nno");
+        let main =
+            "relay_domains = backup.example\nmessage_size_limit = 52428800\nenable_long_queue_ids = no";
+        let root = install(main, "");
+        assert_eq!(
+            shell(&root, "postconf -h message_size_limit enable_long_queue_ids 2>&1"),
+            "52428800\nyes"
+        );
         let accepts = |address: &str| {
             shell(
                 &root,

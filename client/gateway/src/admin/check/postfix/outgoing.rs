@@ -37,6 +37,13 @@ pub(super) async fn check_outgoing_mail(
             .any(|keyword| keyword.eq_ignore_ascii_case("dsn"))
     };
     let mut findings = vec![check_delay_warning(postfix, reinjection)];
+    if !postfix.value("", "enable_long_queue_ids").eq_ignore_ascii_case("yes") {
+        findings.push(warn(
+            "enable_long_queue_ids",
+            "it is off, so `postfix reload` loses the delivery reports of invitations that are being sent",
+            "run `postconf enable_long_queue_ids=yes && postfix reload`",
+        ));
+    }
 
     let transport =
         look_up_sender(SENDER_TRANSPORT_MAPS, &config.domain).await.filter(|transport| transport != "DUNNO");
