@@ -66,7 +66,8 @@ async fn check_hosted_relay(
 async fn check_listener(check: Check<'_>, address: SocketAddr, time_limit: Duration) -> Finding {
     let bind_error = match TcpListener::bind(address).await {
         Ok(_free) => {
-            let advice = "start the gateway once no other check fails: `systemctl start fairpost-gateway`";
+            let advice = "repair any failure but the reverse proxy's, which needs a running gateway. Then run \
+                          `systemctl start fairpost-gateway`, and check again";
             return check.finding(Severity::Note, format!("nothing listens on {address}"), advice);
         }
         Err(error) => error,

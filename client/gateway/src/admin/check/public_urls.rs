@@ -80,7 +80,7 @@ async fn check_https(check: Check<'_>, url: Url, time_limit: Duration) -> Findin
         let message = format!("{url} answers {}", response.status());
         return check.failure(
             message,
-            "the reverse proxy is running, but cannot reach the gateway: check its configuration",
+            "the reverse proxy is running, but cannot reach the gateway: start that, or check the proxy's settings",
         );
     }
     let days = response.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate).and_then(days_left);
