@@ -1,6 +1,6 @@
 #!/bin/sh
 # Adds the files in postfix/ to Postfix and OpenDKIM, and gives this directory to the gateway's user. Run it once, as
-# root. For ordinary mail it changes only the form of queue IDs.
+# root. Ordinary mail keeps its route, and gets long queue IDs.
 set -eu
 cd "$(dirname "$0")/postfix"
 
