@@ -43,6 +43,9 @@ printf '/^/ postfix:%s\n' "$secret" > "$draft"
 chgrp "$group" "$draft"
 chmod 0640 "$draft"
 mv "$draft" "$table"
+# The gateway logs in at Postfix with the same secret, once add-relay-login.sh has run.
+database=$(dirname "$table")/sasl/fairpost.db
+[ ! -e "$database" ] || echo "$secret" | saslpasswd2 -p -f "$database" -u fairpost gateway
 # shellcheck disable=SC2016
 postconf -P fairpost/unix/lmtp_sasl_auth_enable=yes fairpost/unix/lmtp_sasl_mechanism_filter=cram-md5 \
     'fairpost/unix/lmtp_sasl_password_maps=regexp:$config_directory/fairpost-login.regexp'

@@ -104,11 +104,14 @@ case ${1:-} in
     connector)
         append master-connector.cf fairpost-connector-cleanup/unix
         milters=$(value $model smtpd_milters)
+        opendkim=$(value 10588/inet smtpd_milters)
+        # The socket that restrict-dkim.sh has given it.
+        if postconf -P 2> /dev/null | grep -q unix:opendkim/fairpost.sock; then opendkim=unix:opendkim/fairpost.sock; fi
         case $milters in
-            '') ;;
-            *:8891*) set_option 10588/inet smtpd_milters "$milters" fairpost_connector_milters ;;
-            *) set_option 10588/inet smtpd_milters "inet:127.0.0.1:8891,$milters" fairpost_connector_milters ;;
+            *:8891* | *"$opendkim"*) ;;
+            *) milters=$opendkim${milters:+,$milters} ;;
         esac
+        set_option 10588/inet smtpd_milters "$milters" fairpost_connector_milters
         for name in header_checks mime_header_checks nested_header_checks; do
             # Expanded, since the last two default to the first. Postfix reads $$ as $.
             tables=$(postconf -hx $name | sed 's/\$/$$/g')

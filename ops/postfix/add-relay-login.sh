@@ -1,6 +1,6 @@
 #!/bin/sh
-# Lets the gateway log in at port 10026, which signs mail with DKIM, for a network in which its address proves nothing,
-# as on Kubernetes. Run it as root on Postfix's machine, after add-login.sh. It needs the package sasl2-bin.
+# Lets the gateway log in at port 10026, which signs mail with DKIM. Run it as root in Postfix's pod, after
+# add-login.sh; outside Kubernetes, restrict-dkim.sh runs it. It needs the package sasl2-bin.
 #
 #   add-relay-login.sh TLS_FILE
 #

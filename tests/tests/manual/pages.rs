@@ -126,6 +126,7 @@ pages! {
     gateway: [
         "docs/gateway/setup.md",
         "docs/gateway/postfix.md",
+        "test: only_the_gateway_gets_dkim_signatures",
         "docs/gateway/authorities.md",
         "docs/gateway/encryption.md",
         "docs/gateway/customers.md",

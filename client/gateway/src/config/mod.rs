@@ -41,12 +41,16 @@ pub use toml_sections::{
     Api, Cluster, Connector, KeyDirectoryConfig, NotificationMailLimits, PickupPagesConfig,
     RecipientKeySources, Submission,
 };
-pub(crate) use toml_sections::{MAX_ATTACHED_BYTES, MAX_BYTES, Relay, RelayTls};
+pub(crate) use toml_sections::{MAX_ATTACHED_BYTES, MAX_BYTES, PostfixLogin, Relay, RelayTls};
 
 /// The prefix of environment variables that override the configuration.
 pub(crate) const ENVIRONMENT: &str = "FAIRPOST_GATEWAY_";
 /// Variables with that prefix that stand for flags.
 const FLAG_VARIABLES: &[&str] = &["config", "log", "log_format"];
+/// The default file of the login secret, in the directory of `keys`.
+pub(crate) const SECRET_FILE_NAME: &str = "submission.secret";
+/// The file that `restrict-dkim.sh` writes there.
+const POSTFIX_CERTIFICATE_FILE_NAME: &str = "postfix.crt";
 
 /// Why a configuration was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -310,6 +314,12 @@ impl Config {
             || self.relay.inbound_address != Relay::default().inbound_address
     }
 
+    /// The file with the secret by which Postfix and the gateway log in to each other.
+    pub(crate) fn login_secret_file(&self) -> PathBuf {
+        let configured_path = self.submission.as_ref().and_then(|settings| settings.secret_file.clone());
+        configured_path.unwrap_or_else(|| self.keys.with_file_name(SECRET_FILE_NAME))
+    }
+
     fn resolve_paths(&mut self, base: &Path) {
         for path in [&mut self.data, &mut self.keys, &mut self.authority, &mut self.cards.folder] {
             *path = base.join(&path);
@@ -348,6 +358,9 @@ impl Config {
         for path in paths {
             *path = base.join(&path);
         }
+        let certificate = self.keys.with_file_name(POSTFIX_CERTIFICATE_FILE_NAME);
+        self.relay.postfix_login = (self.relay.host.is_none() && certificate.exists())
+            .then(|| PostfixLogin { certificate, secret_file: self.login_secret_file() });
     }
 
     fn find_conflict(&self) -> Option<Error> {

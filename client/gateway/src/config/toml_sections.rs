@@ -113,6 +113,16 @@ pub struct Relay {
     pub signs_later: bool,
     /// The DNS resolver for MX and DKIM records; by default those in `/etc/resolv.conf`.
     pub resolver: Option<SocketAddr>,
+    /// Set if `restrict-dkim.sh` has left Postfix's certificate with the keys, and there is no `host`.
+    #[serde(skip)]
+    pub(crate) postfix_login: Option<PostfixLogin>,
+}
+
+/// The files with which the gateway logs in at `relay.address`.
+#[derive(Clone, Debug)]
+pub(crate) struct PostfixLogin {
+    pub(crate) certificate: PathBuf,
+    pub(crate) secret_file: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -153,6 +163,7 @@ impl Default for Relay {
             password_file: None,
             signs_later: false,
             resolver: None,
+            postfix_login: None,
         }
     }
 }

@@ -47,9 +47,9 @@ pub(super) async fn check_postfix(
     time_limit: Duration,
 ) -> Vec<Finding> {
     let mut findings = envelope::check_envelope(config, time_limit).await;
-    if std::env::var_os(POD_VARIABLE).is_some() {
-        findings.extend(login::check_relay_of_pod(config, time_limit).await);
-    }
+    findings.extend(login::check_relay_login(config, time_limit).await);
+    let is_in_pod = std::env::var_os(POD_VARIABLE).is_some();
+    findings.extend(login::check_relay_needs_login(config, is_in_pod, time_limit).await);
     let Some(submission) = &config.submission else {
         // Mail from the API and the portal needs signatures too.
         if let Ok(postfix) = Postfix::read(directory).await {

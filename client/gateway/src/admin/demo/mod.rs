@@ -43,8 +43,9 @@ use tokio::sync::oneshot;
 
 use crate::admin::run;
 use crate::config::Config;
+use crate::config::SECRET_FILE_NAME;
 use crate::delivery::gateway::Gateway;
-use crate::frontends::lmtp::login::{LoginSecret, SECRET_FILE_NAME};
+use crate::frontends::lmtp::login::LoginSecret;
 use application::write_secret;
 use mailboxes::Mailboxes;
 use pages::PageState;

@@ -37,7 +37,7 @@ impl DemoMailSubmitter {
         read_reply(&mut stream).await?;
         send_command(&mut stream, &format!("{hello} localhost")).await?;
         if let Self::Gateway(_) = self {
-            let secret = LoginSecret::read(&LoginSecret::path(config))?;
+            let secret = LoginSecret::read(&config.login_secret_file())?;
             let reply = send_command(&mut stream, "AUTH CRAM-MD5").await?;
             send_command(&mut stream, &secret.respond(reply.trim_start_matches("334 "))?).await?;
         }

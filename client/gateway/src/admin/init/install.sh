@@ -8,6 +8,10 @@ if [ -e /etc/postfix/before-fairpost.cf ]; then
     echo "install.sh: /etc/postfix/before-fairpost.cf exists, so Postfix has the additions already" >&2
     exit 1
 fi
+if ! command -v saslpasswd2 > /dev/null; then
+    echo "install.sh: saslpasswd2 is missing, and nothing was changed: install sasl2-bin" >&2
+    exit 1
+fi
 # An OpenDKIM that already serves ordinary mail keeps its socket and its keys.
 milters=$(postconf -hx smtpd_milters non_smtpd_milters; postconf -Phx '*/*/smtpd_milters' 2> /dev/null)
 milters=$(echo "$milters" | grep -m 1 . || true)
@@ -60,12 +64,12 @@ if [ -n "$milters" ]; then
     postconf -P '127.0.0.1:10026/inet/smtpd_milters=$fairpost_milters'
 fi
 cp fairpost-senders.regexp /etc/postfix
-# This also reloads Postfix.
+# These also reload Postfix.
 status=0
-sh add-login.sh ../submission.secret || status=$?
+sh add-login.sh ../submission.secret && sh restrict-dkim.sh .. || status=$?
 postfix status 2> /dev/null || echo "install.sh: Postfix is not running: start it" >&2
 
 # A script that root runs must not stay where the gateway can change it.
-rm ../install.sh add-port.sh add-login.sh
+rm ../install.sh ./*.sh
 chown -R fairpost-gateway: ..
 exit $status

@@ -18,9 +18,12 @@ mod system {
         let root = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(root.path().join(name), text).unwrap();
         shell(&root, "mkdir -p postfix dkimkeys gateway/postfix");
-        crate::admin::init::POSTFIX_TEMPLATES
-            .iter()
-            .for_each(|(name, text)| write(&format!("gateway/postfix/{name}"), text));
+        let relocate = |text: &str| text.replace("/etc", &root.path().display().to_string());
+        for (name, text) in crate::admin::init::POSTFIX_TEMPLATES {
+            // The machine's own users must stay as they are.
+            let text = relocate(text).replace("usermod", ":");
+            write(&format!("gateway/postfix/{name}"), &text);
+        }
         write(
             "postfix/main.cf",
             &format!(
@@ -31,7 +34,7 @@ mod system {
         write("gateway/submission.secret", crate::testing::LOGIN_SECRET);
         write("postfix/master.cf", "smtp unix - - n - - smtp -o smtp_helo_name=out.example.org");
         write("opendkim.conf", opendkim);
-        let script = include_str!("install.sh").replace("/etc", &root.path().display().to_string());
+        let script = relocate(include_str!("install.sh"));
         // This machine has neither the gateway's user nor a running Postfix.
         write("gateway/install.sh", &format!("chown() {{ :; }}\npostfix() {{ false; }}\n{script}"));
         shell(&root, "sh gateway/install.sh");
@@ -80,6 +83,12 @@ mod system {
         let root = install(main, "KeyFile /keys/own");
         assert_eq!(shell(&root, "cat opendkim.conf"), "KeyFile /keys/own");
         assert_eq!(shell(&root, "postconf -Phx 127.0.0.1:10026/inet/smtpd_milters"), "unix:a, unix:b");
+        assert_eq!(shell(&root, "postconf -Ph 127.0.0.1:10026/inet/mynetworks"), "");
+        assert_eq!(
+            shell(&root, "postconf -Ph 127.0.0.1:10026/inet/milter_mail_macros"),
+            "i,{mail_addr},{mail_host},{mail_mailer}",
+            "the provider's signer is told of no login"
+        );
         assert_eq!(shell(&root, "postconf -Ph fairpost-out/unix/smtp_helo_name"), "out.example.org");
         assert!(
             shell(&root, "postconf sender_dependent_default_transport_maps")

@@ -18,17 +18,19 @@ use fairpost::internal::address;
 use fairpost::internal::identification::{OperatorId, TrustedCa};
 use fairpost::trust;
 
+use crate::config::SECRET_FILE_NAME;
 use crate::delivery::brand;
-use crate::frontends::lmtp::login::SECRET_FILE_NAME;
 use crate::model::{domain, random_id};
 use crate::services::user_certificate_ca;
 use crate::storage::encryption_at_rest;
 pub use database::create_database;
 
 /// The package's templates, which are for `example.org`.
-const POSTFIX_TEMPLATES: [(&str, &str); 6] = [
+const POSTFIX_TEMPLATES: [(&str, &str); 8] = [
     ("add-login.sh", include_str!("../../../../../ops/postfix/add-login.sh")),
     ("add-port.sh", include_str!("../../../../../ops/postfix/add-port.sh")),
+    ("add-relay-login.sh", include_str!("../../../../../ops/postfix/add-relay-login.sh")),
+    ("restrict-dkim.sh", include_str!("../../../../../ops/postfix/restrict-dkim.sh")),
     ("main.cf", include_str!("../../../../../ops/postfix/main.cf")),
     ("master.cf", include_str!("../../../../../ops/postfix/master.cf")),
     ("fairpost-senders.regexp", include_str!("../../../../../ops/postfix/fairpost-senders.regexp")),
@@ -262,7 +264,7 @@ mod tests {
         let mut config = Config::read(&setup.directory.join("gateway.toml")).unwrap();
         assert_eq!((config.evidence.keep_days, &config.data), (Some(3653), &setup.data));
         assert!(config.evidence.keep_references);
-        LoginSecret::read(&LoginSecret::path(&config)).unwrap();
+        LoginSecret::read(&config.login_secret_file()).unwrap();
         config.cards.ask_providers = false;
         let mail = send(
             &Gateway::open(config.clone()).await.unwrap(),

@@ -19,8 +19,6 @@ use super::reply::Reply;
 use crate::config::Config;
 use crate::model::random_id;
 
-/// The secret's default file, in the directory of `keys`.
-pub(crate) const SECRET_FILE_NAME: &str = "submission.secret";
 const SCRIPT: &str = "/usr/share/fairpost/postfix/add-login.sh";
 /// The file that [`SCRIPT`] uses without an argument.
 const SCRIPT_DEFAULT_FILE: &str = "/etc/fairpost-gateway/submission.secret";
@@ -29,11 +27,6 @@ const MIN_SECRET_BYTES: usize = 32;
 pub(crate) struct LoginSecret(Zeroizing<String>);
 
 impl LoginSecret {
-    pub(crate) fn path(config: &Config) -> PathBuf {
-        let configured_path = config.submission.as_ref().and_then(|settings| settings.secret_file.clone());
-        configured_path.unwrap_or_else(|| config.keys.with_file_name(SECRET_FILE_NAME))
-    }
-
     pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
         let secret = Zeroizing::new(secret_file::read(path)?.trim().to_owned());
         ensure!(
@@ -68,7 +61,7 @@ pub(super) fn new_challenge(config: &Config) -> String {
 
 /// What to do if the secret is missing or unreadable, or Postfix does not present it.
 pub(crate) fn repair_advice(config: &Config) -> String {
-    let path = LoginSecret::path(config);
+    let path = config.login_secret_file();
     let path = std::path::absolute(&path).unwrap_or(path).display().to_string();
     let argument = if path == SCRIPT_DEFAULT_FILE {
         String::new()

@@ -57,7 +57,7 @@ use session::{ListenerKind, Session};
 ///
 /// When the port can't be served any more.
 pub(crate) async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    if let Err(error) = LoginSecret::read(&LoginSecret::path(&gateway.config)) {
+    if let Err(error) = LoginSecret::read(&gateway.config.login_secret_file()) {
         let advice = login::repair_advice(&gateway.config);
         tracing::error!("Postfix can't log in, so all submissions will be deferred: {error:#}: {advice}");
     }

@@ -250,7 +250,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     }
 
     fn read_secret(&self) -> anyhow::Result<LoginSecret> {
-        LoginSecret::read(&LoginSecret::path(&self.gateway.config))
+        LoginSecret::read(&self.gateway.config.login_secret_file())
     }
 
     async fn handle_auth(&mut self, mechanism: u64) -> Result<(), CloseReason> {

@@ -4,7 +4,7 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
@@ -24,7 +24,12 @@ use zeroize::Zeroizing;
 use super::connection::Connection;
 use super::refusal::RelayFailure;
 use crate::common::network;
-use crate::config::{Relay as Settings, RelayTls};
+use crate::config::{PostfixLogin, Relay as Settings, RelayTls};
+
+/// The name in the certificate that `restrict-dkim.sh` creates.
+const POSTFIX_TLS_NAME: &str = "fairpost-relay";
+/// The user that `add-relay-login.sh` creates.
+const POSTFIX_USERNAME: &str = "gateway";
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
@@ -35,10 +40,29 @@ pub(super) struct Server {
     address: String,
     tls: Option<Tls>,
     /// User name and password. Only together with `tls`, as `from_settings` ensures.
-    pub(super) login: Option<(String, Zeroizing<String>)>,
+    pub(super) login: Option<(String, Password)>,
     pub(super) ehlo_name: Option<String>,
     /// How many logins it has refused since it last accepted one.
     pub(super) refused_logins: AtomicU32,
+}
+
+pub(super) enum Password {
+    Fixed(Zeroizing<String>),
+    /// Read for each login, so that replacing the secret needs no restart.
+    SecretFile(PathBuf),
+}
+
+impl Password {
+    fn read(&self) -> io::Result<Zeroizing<String>> {
+        Ok(Zeroizing::new(match self {
+            Self::Fixed(password) => password.trim_end_matches(['\r', '\n']).to_owned(),
+            Self::SecretFile(path) => {
+                let secret = secret_file::read(path);
+                let to_error = |error| io::Error::new(io::ErrorKind::PermissionDenied, format!("{error:#}"));
+                secret.map_err(to_error)?.trim().to_owned()
+            }
+        }))
+    }
 }
 
 struct Tls {
@@ -58,10 +82,20 @@ impl Server {
         }
     }
 
+    fn with_postfix_login(address: SocketAddr, login: &PostfixLogin) -> anyhow::Result<Self> {
+        let connector = tls_connector(Some(&login.certificate))
+            .with_context(|| login.certificate.display().to_string())?;
+        Ok(Self {
+            tls: Some(Tls { connector, name: POSTFIX_TLS_NAME.try_into()?, is_implicit: false }),
+            login: Some((POSTFIX_USERNAME.to_owned(), Password::SecretFile(login.secret_file.clone()))),
+            ..Self::without_tls(address)
+        })
+    }
+
     pub(super) fn from_settings(settings: &Settings) -> anyhow::Result<Self> {
         let login = match (&settings.username, &settings.password_file) {
             (Some(name), Some(file)) => {
-                Some((name.clone(), secret_file::read(file).context("password_file")?))
+                Some((name.clone(), Password::Fixed(secret_file::read(file).context("password_file")?)))
             }
             (None, None) => None,
             _ => bail!("set both username and password_file, or neither"),
@@ -71,7 +105,10 @@ impl Server {
                 login.is_none() && settings.tls.is_none() && settings.ca_file.is_none(),
                 "tls, ca_file and username need host, such as \"smtp.example.com:587\""
             );
-            return Ok(Self::without_tls(settings.address));
+            return match &settings.postfix_login {
+                Some(login) => Self::with_postfix_login(settings.address, login),
+                None => Ok(Self::without_tls(settings.address)),
+            };
         };
         let parsed = address.rsplit_once(':').and_then(|(name, port)| {
             ServerName::try_from(name.trim_matches(['[', ']']).to_owned()).ok().zip(port.parse::<u16>().ok())
@@ -124,7 +161,7 @@ impl Server {
     async fn connect_and_log_in(&self, time_limit: Duration) -> io::Result<Connection> {
         let mut connection = self.handshake(time_limit).await?;
         if let Some((name, password)) = &self.login {
-            connection.log_in(name, password.trim_end_matches(['\r', '\n'])).await.inspect_err(|error| {
+            connection.log_in(name, &password.read()?).await.inspect_err(|error| {
                 let is_login_refused =
                     matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Other);
                 self.refused_logins.fetch_add(is_login_refused.into(), Relaxed);

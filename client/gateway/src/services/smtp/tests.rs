@@ -344,7 +344,7 @@ async fn a_refused_login_pauses_only_the_probe() {
         _ => accept_all(command),
     })
     .await;
-    relay.server.login = Some(("gateway".to_owned(), "secret".to_owned().into()));
+    relay.server.login = Some(("gateway".to_owned(), server::Password::Fixed("secret".to_owned().into())));
     let began = Instant::now();
     let mut due = began;
     for seconds in [100, 300] {

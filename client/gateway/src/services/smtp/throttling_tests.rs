@@ -35,7 +35,7 @@ async fn relay(
     };
     let (address, events) = serve(script).await;
     let mut relay = hosted_relay(address);
-    relay.server.login = Some(("gateway".to_owned(), "secret".to_owned().into()));
+    relay.server.login = Some(("gateway".to_owned(), server::Password::Fixed("secret".to_owned().into())));
     (relay, events)
 }
 

@@ -11,6 +11,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::login::COPY_CERTIFICATE_ADVICE;
 use crate::admin::check::{Check, Finding, Severity};
 use crate::config::Config;
 use crate::services::smtp::is_xforward_offer;
@@ -22,7 +23,8 @@ pub(in crate::admin::check) async fn check_envelope(config: &Config, time_limit:
     let inbound =
         config.has_unsigned_relay().then_some(("relay.inbound_address", config.relay.inbound_address));
     let mut findings = Vec::new();
-    let outbound = config.relay.host.is_none().then_some(("relay.address", config.relay.address));
+    let is_anonymous = config.relay.host.is_none() && config.relay.postfix_login.is_none();
+    let outbound = is_anonymous.then_some(("relay.address", config.relay.address));
     for (subject, relay) in outbound.into_iter().chain(inbound) {
         let check = Check { name: "Postfix", subject };
         findings.push(match timeout(time_limit, try_envelope(relay, &config.domain)).await {
@@ -40,7 +42,10 @@ pub(in crate::admin::check) async fn check_envelope(config: &Config, time_limit:
                 check.finding(Severity::Warning, format!("{relay} defers mail: {reply}"), advice)
             }
             Ok(Ok(Trial { client, refusal: Some(reply), .. })) => {
-                let advice = format!("add {client} to `-o mynetworks=` of this port in master.cf");
+                let mut advice = format!("add {client} to `-o mynetworks=` of this port in master.cf");
+                if Some((subject, relay)) == outbound {
+                    advice = format!("if restrict-dkim.sh has run there, {COPY_CERTIFICATE_ADVICE}; else {advice}");
+                }
                 check.failure(format!("{relay} refuses mail from {client}: {reply}"), &advice)
             }
             // `check_ports` already reports that the main relay does not answer.

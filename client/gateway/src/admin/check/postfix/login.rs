@@ -1,4 +1,4 @@
-//! Whether Postfix can log in to the gateway, and whether a gateway in a pod has to log in to Postfix.
+//! Whether Postfix can log in to the gateway, and whether the gateway can and must log in to Postfix.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -9,9 +9,13 @@ use crate::config::{Config, Relay as RelaySettings};
 use crate::frontends::lmtp::login::{LoginSecret, is_sasl_plugin_installed, repair_advice};
 use crate::services::smtp::Relay;
 
+pub(super) const COPY_CERTIFICATE_ADVICE: &str =
+    "copy its postfix.crt to the directory of `keys`, and restart the gateway";
+const RESTRICT_ADVICE: &str = "run restrict-dkim.sh as in docs/gateway/postfix.md#the-gateways-login";
+
 pub(super) fn check_secret(config: &Config) -> Finding {
     let check = Check { name: "login", subject: "submission.secret_file" };
-    let path = LoginSecret::path(config);
+    let path = config.login_secret_file();
     match LoginSecret::read(&path) {
         Ok(_) => check.ok(format!("{} has a secret, and only its owner may read it", path.display())),
         Err(error) => {
@@ -44,7 +48,7 @@ fn check_transport(postfix: &Postfix, config: &Config, transport: &str) -> Findi
     }
     match (
         table.strip_prefix("regexp:").map(std::fs::read_to_string),
-        LoginSecret::read(&LoginSecret::path(config)),
+        LoginSecret::read(&config.login_secret_file()),
     ) {
         (Some(Ok(content)), Ok(secret)) if content == *secret.postfix_table() => {
             check.ok("Postfix logs in with the gateway's secret")
@@ -61,23 +65,56 @@ fn check_transport(postfix: &Postfix, config: &Config, transport: &str) -> Findi
     }
 }
 
-/// Checks that the port which signs with DKIM takes no mail from a pod without a login. All pods' addresses are alike.
-pub(super) async fn check_relay_of_pod(config: &Config, time_limit: Duration) -> Option<Finding> {
+/// Checks that Postfix accepts the gateway's login at `relay.address`.
+pub(super) async fn check_relay_login(config: &Config, time_limit: Duration) -> Option<Finding> {
+    config.relay.postfix_login.as_ref()?;
+    let check = Check { name: "login", subject: "relay.address" };
+    // `check_ports` reports a certificate that can't be read.
+    let relay = Relay::open(&config.relay).ok()?.with_ehlo_name(&config.domain);
+    Some(match relay.check(time_limit).await {
+        Ok(()) => check.ok(format!("{} accepts the gateway's login and sender", config.relay.address)),
+        Err(error) => check.failure(
+            error,
+            &format!(
+                "start Postfix and its milters. If they run, give this gateway Postfix's secret, and {RESTRICT_ADVICE}"
+            ),
+        ),
+    })
+}
+
+/// Checks that the port which signs with DKIM takes no mail without a login, since an address does not tell the gateway
+/// from another pod, or from another user of its machine.
+pub(super) async fn check_relay_needs_login(
+    config: &Config,
+    is_in_pod: bool,
+    time_limit: Duration,
+) -> Option<Finding> {
     let settings = &config.relay;
-    if settings.host.is_none() && settings.address.ip().is_loopback() {
+    let is_own_postfix = match is_in_pod {
+        true => settings.host.is_some() || !settings.address.ip().is_loopback(),
+        false => settings.host.is_none(),
+    };
+    if !is_own_postfix {
         return None;
     }
-    let check = Check { name: "login", subject: "relay.username" };
-    let anonymous_settings = RelaySettings { username: None, password_file: None, ..settings.clone() };
+    let check = Check { name: "login", subject: if is_in_pod { "relay.username" } else { "relay.address" } };
+    let anonymous_settings =
+        RelaySettings { username: None, password_file: None, postfix_login: None, ..settings.clone() };
     // `check_ports` reports a relay that is misconfigured or down.
     let relay = Relay::open(&anonymous_settings).ok()?.with_ehlo_name(&config.domain);
-    Some(if relay.accepts_envelope(time_limit).await? {
+    Some(if !relay.accepts_envelope(time_limit).await? {
+        check.ok("the relay takes no mail from here without a login")
+    } else if is_in_pod {
         check.failure(
             "the relay takes mail without a login, so any pod that reaches it can get a customer's DKIM signature",
             "run add-relay-login.sh, set relay.username, and remove the pod network from the port's mynetworks: see \
              docs/operating/kubernetes.md",
         )
     } else {
-        check.ok("the relay takes no mail from this pod without a login")
+        check.finding(
+            Severity::Note,
+            "Postfix takes mail without a login, so any user of this machine can get a customer's DKIM signature",
+            RESTRICT_ADVICE,
+        )
     })
 }

@@ -35,7 +35,8 @@ pub(in crate::admin::check) fn check_remote_gateways(
                 ));
                 continue;
             };
-            findings.push(check_mynetworks(postfix, service, client));
+            let has_login = is_signed && config.relay.postfix_login.is_some();
+            findings.push(check_mynetworks(postfix, service, client, has_login));
             if is_signed && !postfix.milters(service).is_empty() {
                 findings.push(check_internal_hosts(
                     opendkim_config,
@@ -68,7 +69,7 @@ fn gateway_hosts(postfix: &Postfix, filter: SocketAddr, relay: SocketAddr) -> BT
     clients.collect()
 }
 
-fn check_mynetworks(postfix: &Postfix, service: &str, client: IpAddr) -> Finding {
+fn check_mynetworks(postfix: &Postfix, service: &str, client: IpAddr, has_login: bool) -> Finding {
     let check = Check { name: "Postfix", subject: "mynetworks" };
     let host = service.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
     if host == "localhost" || host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback()) {
@@ -76,6 +77,10 @@ fn check_mynetworks(postfix: &Postfix, service: &str, client: IpAddr) -> Finding
             address in their `[relay]`";
         let message = format!("{service} listens on loopback, so the gateway at {client} cannot reach it");
         return check.finding(Severity::Warning, message, advice);
+    }
+    if has_login {
+        return check
+            .ok(format!("{service} has a login, so the gateway at {client} need not be in mynetworks"));
     }
     let advice = format!("add {client} to `-o mynetworks=` of {service}");
     match networks::contains(&split_list(postfix.value(service, "mynetworks")), client) {

@@ -17,7 +17,7 @@ async fn assert_deferred(client: &mut LmtpClient) {
 async fn submissions_without_a_valid_login_are_deferred() {
     let provider = Provider::new();
     let gateway = gateway_without_relay(&provider).await;
-    let secret = LoginSecret::read(&LoginSecret::path(&gateway.config)).unwrap();
+    let secret = LoginSecret::read(&gateway.config.login_secret_file()).unwrap();
     write_secret(&provider.folder.path().join("other"), "x".repeat(32));
     let other_secret = LoginSecret::read(&provider.folder.path().join("other")).unwrap();
     for kind in [ListenerKind::Submission, ListenerKind::Connector] {

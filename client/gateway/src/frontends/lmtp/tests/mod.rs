@@ -39,7 +39,7 @@ impl LmtpClient {
     async fn connect(gateway: &Arc<Gateway>, kind: ListenerKind) -> Self {
         let mut postfix = Self::connect_anonymously(gateway, kind).await;
         if kind != ListenerKind::Inbound {
-            let secret = LoginSecret::read(&LoginSecret::path(&gateway.config)).unwrap();
+            let secret = LoginSecret::read(&gateway.config.login_secret_file()).unwrap();
             assert_eq!(postfix.log_in(&secret).await, "235 2.7.0 logged in");
         }
         postfix
