@@ -2,15 +2,10 @@
 
 import re
 
-from mail_site import SIZE
-from tables import number, read, rough, table, wrapped
+from tables import number, read, table, wrapped
 
 PAGE = "docs/reference/performance.md"
 SUSTAINED_RATE = "Mails that the cluster delivers a second, sustained"
-MAILS_A_DAY = 10_000_000
-DAY = 86_400
-# On a pickup page, a mail is polled after 1, 2, 4, … 512 minutes, and then every six hours.
-POLLS_IN_A_DAY = 12
 
 
 def headline(page: str) -> str:
@@ -37,35 +32,5 @@ clients on one machine with {cores} cores.
 {table([{"Measurement": name, "Result": value} for name, value in figures.items()])}""")
 
 
-def estimate(page: str) -> str:
-    totals, costs = (read(page, "Two gateways on PostgreSQL", index) for index in (0, 1))
-    largest, rate = totals[-1], MAILS_A_DAY / DAY
-    times = {"send": 1, "poll": POLLS_IN_A_DAY, "accept": 1}
-    steps = [row for row in costs if row["open mails"] == largest["open mails"]]
-
-    def a_second(column: str) -> float:
-        return rate * sum(times[row["step"]] * number(row[column]) for row in steps)
-
-    needs = {
-        "Statements for each mail, in all": a_second("statements") / rate,
-        "PostgreSQL's CPU time for each mail, in all, ms": a_second("PostgreSQL (ms)") / rate,
-        "Busy cores of all gateways": a_second("gateway (ms)") / 1e3,
-        "Busy cores of Postfix": a_second("Postfix (ms)") / 1e3,
-        "Busy cores of each of the cluster's four servers": a_second("cluster (ms)") / 4e3,
-        "Busy cores of PostgreSQL": a_second("PostgreSQL (ms)") / 1e3,
-        "Statements a second": a_second("statements"),
-        "Write-ahead log, MB a second, soon after a checkpoint": a_second("WAL (kB)") / 1e3,
-        "Growth of the database, GB a day, at least": MAILS_A_DAY * number(largest["database per mail (kB)"]) / 1e6,
-        "New `files`, GB a day, before any deletion": DAY * a_second("files (kB)") / 1e6,
-    }
-    return wrapped(f"""**These are estimates, not measurements.** `make bench` multiplies the
-[measured costs](../reference/performance.md#two-gateways-on-postgresql) with {largest["open mails"]} open mails by
-{rate:.0f} mails a second. It assumes that each mail has {SIZE // 1000} kB, and is accepted on the pickup page after one
-day and {POLLS_IN_A_DAY} polls. Multiply cores, statements and log by the ratio of your busiest hour to the average.
-The measurements had warm caches, so expect to need more cores than this.
-
-{table([{"Resource": name, "Estimate": rough(value)} for name, value in needs.items()])}""")
-
-
 # By file and heading.
-SECTIONS = {("README.md", "Performance"): headline, ("docs/gateway/sizing.md", "Estimated needs"): estimate}
+SECTIONS = {("README.md", "Performance"): headline}

@@ -12,7 +12,7 @@ def figure(value: float) -> str:
 
 
 def rough(value: float) -> str:
-    """Formats an estimate, with two significant digits."""
+    """Formats a value with two significant digits."""
     return f"{float(f'{value:.2g}'):,.10g}"
 
 

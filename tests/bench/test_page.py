@@ -36,7 +36,7 @@ class Figures(unittest.TestCase):
         (limit,) = re.findall(r"reach\sonly\s(\S+)", PAGE)
         self.assert_ratio(limit, rows[0]["Postfix (ms)"], rows[-1]["Postfix (ms)"])
 
-    def test_readme_and_sizing_agree_with_the_page(self) -> None:
+    def test_readme_agrees_with_the_page(self) -> None:
         for (name, heading), derive in summaries.SECTIONS.items():
             self.assertEqual(section((ROOT / name).read_text(), heading), derive(PAGE), name)
 

@@ -1,8 +1,8 @@
 //! The watermark up to which this server can prove every verdict alone, as found by
 //! [`crate::signing::signature_replication`].
 //!
-//! The entry's sequence number is stored with the ledger's preceding history digest. Version 0.1.0 ignores the
-//! watermark, so during a downgrade entries may be replaced; the watermark is then recomputed.
+//! The entry's sequence number is stored with the ledger's preceding history digest. If entries have been replaced,
+//! the watermark is recomputed.
 
 use fairpost_proto::ids::Digest;
 

@@ -88,7 +88,7 @@ pub(crate) const CONTINUED: &str = "continued";
 /// The directory in a backup for damaged files that were replaced, or whose loss is acknowledged.
 pub(crate) const DAMAGED: &str = "damaged";
 /// Ends a report of missing records.
-pub const ADVICE: &str = "see docs/operating/backup.md#the-job-fails";
+pub const ADVICE: &str = "see docs/operating/runbooks-backup.md#the-job-fails";
 
 /// Why a backup cannot be saved, verified or restored.
 #[derive(Debug, thiserror::Error)]

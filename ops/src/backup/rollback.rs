@@ -83,8 +83,8 @@ async fn find_forgotten_data(
             None => epoch == status.epoch && status.voted_sequence <= status.sequence,
         };
         if should_have && has_checkpoint(cluster, member, epoch, checkpoint).await == Some(false) {
-            // A log reset may have undone the signed log, but keeps its proofs. After a rollback, a repeated request
-            // gets a leaf with another time.
+            // An earlier release's log reset may have undone the signed log, but has kept its proofs. After a rollback,
+            // a repeated request gets a leaf with another time.
             let leaf = inventory.checkpoint_leaves.get(&epoch)?;
             let times = proof_times(cluster, member, epoch, leaf.exchange).await.unwrap_or_default();
             if times.contains(&leaf.time.millis()) {

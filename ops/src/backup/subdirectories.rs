@@ -104,7 +104,6 @@ pub(super) fn is_post_rollback_directory(folder: &Path) -> bool {
 
 /// A warning for each subdirectory that may have data that the backup itself lacks.
 pub fn unmerged_lines(paths: &[PathBuf]) -> String {
-    let advice =
-        "may have what this backup lacks: KEEP it, and see docs/operating/backup.md#subdirectories\n";
+    let advice = "may have what this backup lacks: KEEP it, and see docs/operating/runbooks-backup.md#subdirectories\n";
     paths.iter().map(|path| path.display().to_string() + " " + advice).collect()
 }

@@ -186,8 +186,8 @@ async fn a_flooding_member_blocks_no_exchange() {
         let vote = BallotVote { vote: forged, leaves };
         let (heads, position) = order_large_entry(setup).await?;
         let (mut trace, first_flood_at) = (Trace::default(), Instant::now());
-        // The second and third mix are regression tests. Forged votes once filled the queue that honest votes shared,
-        // and abandoned calls went on reading entries until they had taken all threads.
+        // In the second mix, forged votes must not fill the queue of honest ones. In the third, abandoned calls must
+        // not go on reading entries until they have taken all threads.
         for (kinds, min_calls) in [
             (MIXED_KINDS.to_vec(), 100),
             (vec![Kind::ForgedVotes], 0),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DeliveryEvidenceConfig {
-    /// Whether each mail gets a proof of posting. Servers of version 0.1.0 can't issue one.
+    /// Whether each mail gets a proof of posting.
     pub posting: bool,
     /// How many days after a mail's deadline its evidence is kept without the content; by default ten years.
     pub keep_days: Option<u32>,

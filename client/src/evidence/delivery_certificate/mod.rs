@@ -151,7 +151,7 @@ pub struct Certificate<'c> {
     is_to_be_sealed: bool,
 }
 
-// As in version 0.1.0-2. Writing a certificate changes nothing that it borrows, except for a cache of plural rules.
+// Writing a certificate changes nothing that it borrows, except for a cache of plural rules.
 impl std::panic::UnwindSafe for Certificate<'_> {}
 impl std::panic::RefUnwindSafe for Certificate<'_> {}
 

@@ -12,10 +12,10 @@ use tonic::metadata::MetadataMap;
 
 use super::{MemberStatus, Report, StatusResponse};
 
-/// The metadata of a `GetConditions` response. A new field of that message would break Rust programs.
+/// The metadata of a `GetConditions` response.
 const OVERDUE_ERA_KEY: &str = "fairpost-overdue-era";
 const OVERDUE_INDEX_KEY: &str = "fairpost-overdue-index";
-/// Stands in for the skew if a server reports no overdue position: it is older than 0.7.0, or has just started.
+/// Stands in for the skew if a server reports no overdue position, because it has just started.
 const MAX_ENTRIES_IN_FLIGHT: u64 = 1000;
 
 /// How far a member has applied the Raft log of an epoch.
