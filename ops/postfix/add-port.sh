@@ -112,8 +112,8 @@ case ${1:-} in
             *) milters=$opendkim${milters:+,$milters} ;;
         esac
         set_option 10588/inet smtpd_milters "$milters" fairpost_connector_milters
-        for name in header_checks mime_header_checks nested_header_checks; do
-            # Expanded, since the last two default to the first. Postfix reads $$ as $.
+        for name in header_checks mime_header_checks nested_header_checks milter_header_checks; do
+            # Expanded, since the middle two default to the first. Postfix reads $$ as $.
             tables=$(postconf -hx $name | sed 's/\$/$$/g')
             source=$name
             has_option "$cleanup" $name || [ "$(postconf -h $name)" != '$header_checks' ] || source=header_checks

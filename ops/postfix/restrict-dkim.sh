@@ -1,6 +1,6 @@
 #!/bin/sh
 # Keeps the other users of this machine from having mail signed with DKIM. Run it as root on Postfix's machine, after
-# add-login.sh, and then restart OpenDKIM and the gateways. It needs the package sasl2-bin, and can be repeated.
+# add-login.sh, while the gateways are stopped. It needs the package sasl2-bin, and can be repeated.
 #
 #   restrict-dkim.sh [DIRECTORY]
 #
@@ -27,26 +27,39 @@ else
         -addext subjectAltName=DNS:fairpost-relay -addext basicConstraints=CA:FALSE)
     echo "$certificate" >> "$tls_file"
 fi
-sh "$(dirname "$0")/add-relay-login.sh" "$tls_file"
+# Milters must not see the login: Rspamd would sign only for the domain in its name.
+macros=$(postconf -h milter_mail_macros | sed 's/{auth_[a-z]*}//g' | tr -s ', ' ,)
+sh "$(dirname "$0")/add-relay-login.sh" "$tls_file" mynetworks= "milter_mail_macros=$macros"
 # The gateway's user owns this directory, so `install` must replace a link there instead of following it.
 openssl x509 -in "$tls_file" | install -T -m 0644 /dev/stdin "$keys/postfix.crt"
 
-# Milters must not see the login: Rspamd would sign only for the domain in its name.
-port=$(postconf -M | awk '$1 ~ /(^|:)10026$/ { print $1 "/inet"; exit }')
-macros=$(postconf -h milter_mail_macros | sed 's/{auth_[a-z]*}//g' | tr -s ', ' ,)
-postconf -P "$port/mynetworks=" "$port/milter_mail_macros=$macros"
+# As in master-connector.cf, for a connector that lacks the rule.
+cleanup=fairpost-connector-cleanup/unix
+if postconf -M $cleanup 2> /dev/null | grep -qv milter_header_checks; then
+    postconf -P "$cleanup/milter_header_checks=\$fairpost_connector_milter_header_checks" 2> /dev/null
+    tables=$(postconf -h milter_header_checks)
+    postconf "fairpost_connector_milter_header_checks = regexp:{ {/^DKIM-Signature:/ IGNORE} }${tables:+, $tables}"
+fi
 
-# The socket is in the queue directory, where chrooted services find it too. `check` uses it as the gateway's user.
+# The socket is in the queue directory, where chrooted services find it too.
+sockets=$(postconf -hx queue_directory)/opendkim
 tcp_socket='^Socket inet:8891@127\.0\.0\.1$'
-if grep -qs '^KeyTable csl:fairpost=' /etc/opendkim.conf && grep -q "$tcp_socket" /etc/opendkim.conf; then
-    sockets=$(postconf -hx queue_directory)/opendkim
+if [ -e /etc/dkimkeys/fairpost.private ] && grep -qs "$tcp_socket" /etc/opendkim.conf; then
+    sed -i --follow-symlinks -E 's,inet:\[?(127\.0\.0\.1|localhost)\]?:8891\b,unix:opendkim/fairpost.sock,g' \
+        "$directory/main.cf" "$directory/master.cf"
+    sed -i --follow-symlinks "s|$tcp_socket|Socket local:$sockets/fairpost.sock\nUMask 007|" /etc/opendkim.conf
+fi
+if grep -qsF "$sockets/fairpost.sock" /etc/opendkim.conf; then
     install -d -o opendkim -g opendkim -m 0750 "$sockets"
+    # `fairpost-gateway check` uses the socket too.
     for user in "$(postconf -h mail_owner)" fairpost-gateway; do
         if id "$user" > /dev/null 2>&1; then usermod -a -G opendkim "$user"; fi
     done
-    sed -i --follow-symlinks -E 's,inet:(127\.0\.0\.1|localhost):8891\b,unix:opendkim/fairpost.sock,g' \
-        "$directory/main.cf" "$directory/master.cf"
-    sed -i --follow-symlinks "s|$tcp_socket|Socket local:$sockets/fairpost.sock\nUMask 007|" /etc/opendkim.conf
+    systemctl restart opendkim || echo "restrict-dkim.sh: restart OpenDKIM, or Postfix can't reach it" >&2
+fi
+if { postconf -n && postconf -P; } | grep ':8891\b' >&2; then
+    echo "restrict-dkim.sh: the settings above use TCP, where any local user can have mail signed: give them" \
+        "the signer's Unix socket" >&2
 fi
 if postfix status 2> /dev/null; then
     postfix reload

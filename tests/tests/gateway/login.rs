@@ -41,12 +41,14 @@ async fn provider_without_login(settings: &str) -> (TestProvider, PathBuf) {
     (provider, secret_file)
 }
 
-/// The findings of `check` about logins that are not ok.
+/// The failures and warnings of `check` about logins.
 async fn login_problems(provider: &TestProvider) -> Vec<Value> {
     let postfix = provider.postfix.path("postfix").display().to_string();
     let output = provider.command(&["check", "--postfix", &postfix, "--timeout", "60", "-o", "json"]).await;
     let report: Value = serde_json::from_slice(&output.out).unwrap();
-    let is_wanted = |finding: &&Value| finding["check"] == "login" && finding["level"] != "ok";
+    let is_wanted = |finding: &&Value| {
+        finding["check"] == "login" && finding["level"] != "ok" && finding["level"] != "note"
+    };
     report["checks"].as_array().unwrap().iter().filter(is_wanted).cloned().collect()
 }
 
@@ -176,10 +178,7 @@ async fn in_a_pod_only_the_gateways_login_gets_a_dkim_signature() {
         (Cluster::start(Settings::default()).await.unwrap(), MailServer::start().await.unwrap());
     let (port, tls_file, certificate) =
         (postfix.ports.outbound_relay, postfix.path("tls.pem"), postfix.path("tls.crt"));
-    let script =
-        postfix.shipped_config("add-relay-login.sh").unwrap().replace("10026", &port.port().to_string());
-    postfix.edit("add-relay-login.sh", |_| script).unwrap();
-    run_on(&postfix, &format!("sh {:?} {tls_file:?}", postfix.path("add-relay-login.sh"))).unwrap();
+    run_on(&postfix, &format!("sh {SCRIPTS}/add-relay-login.sh {tls_file:?}")).unwrap();
     let environment = vec![("KUBERNETES_SERVICE_HOST".into(), "127.0.0.1".into())];
     let provider = TestProvider::without_gateway(cluster, postfix, "", environment).await;
     let relay_settings = format!(

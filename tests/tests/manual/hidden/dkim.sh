@@ -9,13 +9,24 @@ check_finds() {
     done
 }
 
+# queued_header RECIPIENT: the header of a mail that is deferred, since this host has no network.
+queued_header() {
+    local filter="select(.queue_name == \"deferred\" and .recipients[0].address == \"$1\") | .queue_id" id
+    until id=$(postqueue -j | jq -r "$filter" | grep -m 1 .); do sleep 1; done
+    postcat -hq "$id"
+}
+
 invitation_is_signed() {
     SWAKS_OPT_auth_password=$(cat /etc/fairpost-gateway/submission.secret) swaks --protocol LMTP \
         --server 127.0.0.1:10025 --auth-user postfix --from anna@example.org --to "$1"
-    # This host has no network, so the invitation stays in the queue.
-    local filter="select(.queue_name == \"deferred\" and .recipients[0].address == \"$1\") | .queue_id" id
-    until id=$(postqueue -j | jq -er "$filter"); do sleep 1; done
-    expect 0 '^DKIM-Signature: .*d=example.org' postcat -hq "$id"
+    expect 0 '^DKIM-Signature: .*d=example.org' queued_header "$1"
+}
+
+connector_signs_nothing() {
+    postfix reload
+    until swaks --server 127.0.0.1:10588 --tls --from eve@example.org --to "$1"; do sleep 1; done
+    expect 0 '^From: eve@example.org' queued_header "$1"
+    [ "$(grep -c ^DKIM-Signature said)" = 0 ]
 }
 
 only_the_gateway_gets_dkim_signatures() {
@@ -40,10 +51,14 @@ only_the_gateway_gets_dkim_signatures() {
     invitation_is_signed carl@example.net
 
     sh $scripts/add-port.sh connector
+    echo 'example.org OK' > /etc/postfix/fairpost-connector-domains
+    install -m 0600 /etc/postfix/fairpost-relay.pem /etc/postfix/connector.pem
+    postconf -P 10588/inet/smtpd_tls_chain_files=/etc/postfix/connector.pem
     expect 0 '^unix:opendkim/fairpost.sock$' postconf -Ph 10588/inet/smtpd_milters
-    postconf -MX 10588/inet fairpost-connector-cleanup/unix
+    connector_signs_nothing fred@example.net
 
-    # A port that trusts its machine is reported, and the script closes it again.
+    # The script closes the ports of an older installation too.
+    postconf -PX fairpost-connector-cleanup/unix/milter_header_checks
     postconf -P 127.0.0.1:10026/inet/mynetworks=127.0.0.0/8
     postfix reload
     check_finds note 'takes mail without a login'
@@ -52,4 +67,5 @@ only_the_gateway_gets_dkim_signatures() {
     systemctl restart fairpost-gateway
     check_finds ok 'takes no mail from here without a login'
     invitation_is_signed dora@example.net
+    connector_signs_nothing gina@example.net
 }

@@ -67,6 +67,7 @@ cp fairpost-senders.regexp /etc/postfix
 # These also reload Postfix.
 status=0
 sh add-login.sh ../submission.secret && sh restrict-dkim.sh .. || status=$?
+[ $status = 0 ] || echo "install.sh: then run add-login.sh and restrict-dkim.sh in /usr/share/fairpost/postfix" >&2
 postfix status 2> /dev/null || echo "install.sh: Postfix is not running: start it" >&2
 
 # A script that root runs must not stay where the gateway can change it.

@@ -20,8 +20,8 @@ mod system {
         shell(&root, "mkdir -p postfix dkimkeys gateway/postfix");
         let relocate = |text: &str| text.replace("/etc", &root.path().display().to_string());
         for (name, text) in crate::admin::init::POSTFIX_TEMPLATES {
-            // The machine's own users must stay as they are.
-            let text = relocate(text).replace("usermod", ":");
+            // The machine's own users and services must stay as they are.
+            let text = relocate(text).replace("usermod", ":").replace("systemctl", ":");
             write(&format!("gateway/postfix/{name}"), &text);
         }
         write(
@@ -32,7 +32,11 @@ mod system {
             ),
         );
         write("gateway/submission.secret", crate::testing::LOGIN_SECRET);
-        write("postfix/master.cf", "smtp unix - - n - - smtp -o smtp_helo_name=out.example.org");
+        write(
+            "postfix/master.cf",
+            "smtp unix - - n - - smtp -o smtp_helo_name=out.example.org\n\
+            localhost:10026 inet n - n - - smtpd -o content_filter=",
+        );
         write("opendkim.conf", opendkim);
         let script = relocate(include_str!("install.sh"));
         // This machine has neither the gateway's user nor a running Postfix.
@@ -83,7 +87,15 @@ mod system {
         let root = install(main, "KeyFile /keys/own");
         assert_eq!(shell(&root, "cat opendkim.conf"), "KeyFile /keys/own");
         assert_eq!(shell(&root, "postconf -Phx 127.0.0.1:10026/inet/smtpd_milters"), "unix:a, unix:b");
-        assert_eq!(shell(&root, "postconf -Ph 127.0.0.1:10026/inet/mynetworks"), "");
+        assert_eq!(
+            shell(&root, "postconf -P 127.0.0.1:10026/inet/mynetworks"),
+            "127.0.0.1:10026/inet/mynetworks ="
+        );
+        assert_eq!(
+            shell(&root, "postconf -P localhost:10026/inet"),
+            "localhost:10026/inet/content_filter =",
+            "a content filter's port is unchanged"
+        );
         assert_eq!(
             shell(&root, "postconf -Ph 127.0.0.1:10026/inet/milter_mail_macros"),
             "i,{mail_addr},{mail_host},{mail_mailer}",

@@ -76,7 +76,7 @@ pub(super) async fn check_relay_login(config: &Config, time_limit: Duration) -> 
         Err(error) => check.failure(
             error,
             &format!(
-                "start Postfix and its milters. If they run, give this gateway Postfix's secret, and {RESTRICT_ADVICE}"
+                "restart Postfix and its milters. If that does not help, give this gateway Postfix's secret, and {RESTRICT_ADVICE}"
             ),
         ),
     })
