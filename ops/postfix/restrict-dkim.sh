@@ -36,9 +36,10 @@ openssl x509 -in "$tls_file" | install -T -m 0644 /dev/stdin "$keys/postfix.crt"
 # As in master-connector.cf, for a connector that lacks the rule.
 cleanup=fairpost-connector-cleanup/unix
 if postconf -M $cleanup 2> /dev/null | grep -qv milter_header_checks; then
-    postconf -P "$cleanup/milter_header_checks=\$fairpost_connector_milter_header_checks" 2> /dev/null
+    name=fairpost_connector_milter_header_checks
     tables=$(postconf -h milter_header_checks)
-    postconf "fairpost_connector_milter_header_checks = regexp:{ {/^DKIM-Signature:/ IGNORE} }${tables:+, $tables}"
+    postconf -P "$cleanup/milter_header_checks=\$$name" 2> /dev/null
+    postconf "$name = regexp:{ {/^DKIM-Signature:/ IGNORE} }${tables:+, $tables}" 2> /dev/null
 fi
 
 # The socket is in the queue directory, where chrooted services find it too.

@@ -225,6 +225,8 @@ async fn second_gateway_needs_mynetworks_and_internal_hosts() {
     let reachable = ("127.0.0.1:10026 inet", "10026 inet");
     let trusted = ("mynetworks=127.0.0.0/8", "mynetworks=127.0.0.0/8,203.0.113.0/30");
     assert_eq!(levels(&[]).await, []);
+    let login = ("  -o syslog_name=postfix/sealed\n", "  -o smtpd_sasl_path=fairpost\n");
+    assert_eq!(levels(&[second, reachable, login]).await, [Severity::Ok, Severity::Note]);
     assert_eq!(levels(&[second, trusted]).await, [Severity::Warning, Severity::Note]);
 
     let shipped = include_str!("../../../../../ops/postfix/opendkim.conf");

@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::login::COPY_CERTIFICATE_ADVICE;
+use super::login::RESTRICT_ADVICE;
 use crate::admin::check::{Check, Finding, Severity};
 use crate::config::Config;
 use crate::services::smtp::is_xforward_offer;
@@ -42,10 +42,11 @@ pub(in crate::admin::check) async fn check_envelope(config: &Config, time_limit:
                 check.finding(Severity::Warning, format!("{relay} defers mail: {reply}"), advice)
             }
             Ok(Ok(Trial { client, refusal: Some(reply), .. })) => {
-                let mut advice = format!("add {client} to `-o mynetworks=` of this port in master.cf");
-                if Some((subject, relay)) == outbound {
-                    advice = format!("if restrict-dkim.sh has run there, {COPY_CERTIFICATE_ADVICE}; else {advice}");
-                }
+                let advice = if Some((subject, relay)) == outbound {
+                    RESTRICT_ADVICE.to_owned()
+                } else {
+                    format!("add {client} to `-o mynetworks=` of this port in master.cf")
+                };
                 check.failure(format!("{relay} refuses mail from {client}: {reply}"), &advice)
             }
             // `check_ports` already reports that the main relay does not answer.

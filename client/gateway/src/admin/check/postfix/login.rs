@@ -9,9 +9,8 @@ use crate::config::{Config, Relay as RelaySettings};
 use crate::frontends::lmtp::login::{LoginSecret, is_sasl_plugin_installed, repair_advice};
 use crate::services::smtp::Relay;
 
-pub(super) const COPY_CERTIFICATE_ADVICE: &str =
-    "copy its postfix.crt to the directory of `keys`, and restart the gateway";
-const RESTRICT_ADVICE: &str = "run restrict-dkim.sh as in docs/gateway/postfix.md#the-gateways-login";
+pub(super) const RESTRICT_ADVICE: &str = "run restrict-dkim.sh on Postfix's machine, and give each gateway its \
+    postfix.crt and secret: see docs/gateway/postfix.md#the-gateways-login";
 
 pub(super) fn check_secret(config: &Config) -> Finding {
     let check = Check { name: "login", subject: "submission.secret_file" };
@@ -75,9 +74,7 @@ pub(super) async fn check_relay_login(config: &Config, time_limit: Duration) -> 
         Ok(()) => check.ok(format!("{} accepts the gateway's login and sender", config.relay.address)),
         Err(error) => check.failure(
             error,
-            &format!(
-                "restart Postfix and its milters. If that does not help, give this gateway Postfix's secret, and {RESTRICT_ADVICE}"
-            ),
+            &format!("restart Postfix and its milters. If that does not help, {RESTRICT_ADVICE}"),
         ),
     })
 }

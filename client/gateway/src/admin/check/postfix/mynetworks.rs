@@ -35,8 +35,7 @@ pub(in crate::admin::check) fn check_remote_gateways(
                 ));
                 continue;
             };
-            let has_login = is_signed && config.relay.postfix_login.is_some();
-            findings.push(check_mynetworks(postfix, service, client, has_login));
+            findings.push(check_mynetworks(postfix, service, client));
             if is_signed && !postfix.milters(service).is_empty() {
                 findings.push(check_internal_hosts(
                     opendkim_config,
@@ -69,7 +68,7 @@ fn gateway_hosts(postfix: &Postfix, filter: SocketAddr, relay: SocketAddr) -> BT
     clients.collect()
 }
 
-fn check_mynetworks(postfix: &Postfix, service: &str, client: IpAddr, has_login: bool) -> Finding {
+fn check_mynetworks(postfix: &Postfix, service: &str, client: IpAddr) -> Finding {
     let check = Check { name: "Postfix", subject: "mynetworks" };
     let host = service.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
     if host == "localhost" || host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback()) {
@@ -78,7 +77,7 @@ fn check_mynetworks(postfix: &Postfix, service: &str, client: IpAddr, has_login:
         let message = format!("{service} listens on loopback, so the gateway at {client} cannot reach it");
         return check.finding(Severity::Warning, message, advice);
     }
-    if has_login {
+    if postfix.value(service, "smtpd_sasl_path") == "fairpost" {
         return check
             .ok(format!("{service} has a login, so the gateway at {client} need not be in mynetworks"));
     }
