@@ -58,14 +58,14 @@ async function webhook(id, type) {
   return client.EventFromJSON(JSON.parse(body));
 }
 
-async function download(name, id) {
-  writeFileSync(name, Buffer.from(await (await evidence[`get${name}`]({ id })).arrayBuffer()));
+async function download(name, id, from = evidence) {
+  writeFileSync(name, Buffer.from(await (await from[`get${name}`]({ id })).arrayBuffer()));
   return name;
 }
 
 function verify(...files) {
   const options = ["verify", "-o", "json", "--cluster", demo.cluster];
-  if (files[0].endsWith("Certificate")) options.push("--seal-ca", demo.seal_ca);
+  if (files[0].includes("Certificate")) options.push("--seal-ca", demo.seal_ca);
   return JSON.parse(execFileSync("fairpost", [...options, ...files], { stdio: "pipe" }));
 }
 
@@ -91,6 +91,7 @@ test("the other downloads verify", async () => {
   await until(async () => (await mails.getMail({ id })).posted);
   const files = [await download("Proof", id), "--mail", await download("SealedMail", id)];
   assert.equal(verify(...files).finding.verdict, "released");
+  assert.equal(verify(await download("CertificateWithoutContent", id)).finding.verdict, "released");
   for (const name of ["Posting", "PostingCertificate"]) assert.equal(verify(await download(name, id)).claim, "posting");
 });
 
@@ -112,6 +113,21 @@ test("open mails are delayed, reminded and withdrawn", async () => {
   await mails.withdrawMail({ id: other.id });
   for (const mail of batch.mails) await webhook(mail.id, "mail.withdrawn");
   assert.ok((await mails.getUsage()).usage[0].mails > 0);
+});
+
+test("received mails are answered and filed", async () => {
+  const receiving = api("ReceivingApi", demo.receiving_key);
+  const arrive = async () => (await fetch(`${demo.demo}/send?to=${LETTER.from}`, { method: "POST" })).json();
+  const [wanted, unwanted] = [await arrive(), await arrive()];
+  const listed = (await receiving.listReceivedMails({})).mails.filter(({ to }) => to === LETTER.from);
+  assert.deepEqual(listed.map(({ id }) => id), [wanted.id, unwanted.id]);
+  assert.equal((await receiving.acceptReceivedMail(wanted)).stage, "accepted");
+  assert.equal((await receiving.declineReceivedMail(unwanted)).stage, "refused");
+  assert.match(await (await receiving.getReceivedLetter(wanted)).text(), /^Subject: Objection/m);
+  for (const [{ id }, verdict] of [[wanted, "released"], [unwanted, "refused"]]) {
+    await until(async () => (await receiving.getReceivedMail({ id })).decided);
+    assert.equal(verify(await download("ReceivedCertificate", id, receiving)).finding.verdict, verdict);
+  }
 });
 
 test("webhooks are managed, and stay on this machine", async () => {

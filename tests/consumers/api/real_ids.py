@@ -10,6 +10,8 @@ import schemathesis
 
 LETTER = {"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "June."}
 KEY = {"Authorization": f"Bearer {os.environ['FAIRPOST_API_KEY']}"}
+TOKENS = {"support": "FAIRPOST_SUPPORT_TOKEN", "received": "FAIRPOST_RECEIVING_KEY"}
+RECEIVED: list[str] = []
 
 
 def call(method: str, path: str, body: object = None) -> Any:
@@ -25,6 +27,15 @@ def ended_mails() -> list[dict[str, Any]]:
         mails.append(call("POST", "mails", LETTER | {"to": f"{action}@example.net"}))
         requests.post(f"{os.environ['FAIRPOST_DEMO']}/mails/{mails[-1]['id']}/{action}", timeout=180).raise_for_status()
     return mails
+
+
+def received_mail() -> str:
+    """The ID of an open mail, or of one that earlier requests may have answered."""
+    if not RECEIVED or random.random() < 0.2:
+        response = requests.post(f"{os.environ['FAIRPOST_DEMO']}/send", params={"to": LETTER["from"]}, timeout=180)
+        response.raise_for_status()
+        RECEIVED.append(response.json()["id"])
+    return random.choice(RECEIVED)
 
 
 def webhook() -> str:
@@ -43,8 +54,8 @@ def whole_mail(context: schemathesis.SerializationContext, value: object) -> byt
 
 @schemathesis.hook
 def before_call(context: schemathesis.HookContext, case: schemathesis.Case, kwargs: dict[str, Any]) -> None:
-    token = os.environ["FAIRPOST_SUPPORT_TOKEN" if "/support/" in case.path else "FAIRPOST_API_KEY"]
-    case.headers["Authorization"] = f"Bearer {token}"
+    resource = case.path.split("/")[2]
+    case.headers["Authorization"] = f"Bearer {os.environ[TOKENS.get(resource, 'FAIRPOST_API_KEY')]}"
     if isinstance(case.body, dict) and isinstance(case.body.get("url"), str):
         # The demo would not call a generated URL, but it need not even learn one.
         case.body["url"] = "https://localhost/"
@@ -52,7 +63,7 @@ def before_call(context: schemathesis.HookContext, case: schemathesis.Case, kwar
         return
     mail = random.choice(ended_mails() + call("GET", "mails?limit=4")["mails"])
     real = {
-        "id": webhook() if "/webhooks" in case.path else mail["id"],
+        "id": webhook() if resource == "webhooks" else received_mail() if resource == "received" else mail["id"],
         "exchange": mail["exchange"],
         "event": f"evt_{mail['id']}_{mail['stage']}",
     }
