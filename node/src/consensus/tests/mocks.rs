@@ -599,15 +599,19 @@ pub(in crate::consensus) fn members(size: u64) -> BTreeMap<u64, Member> {
 
 /// Opens a database, waiting until its previous user has closed it.
 pub(in crate::consensus) async fn open(path: &Path, columns: &[ColumnFamilySpec]) -> Database {
-    let open = async {
-        loop {
-            match Database::open(path, columns, &MemoryBudget::new(8 << 20)) {
-                Err(store::Error::InUse { .. }) => tokio::time::sleep(Duration::from_millis(5)).await,
-                opened => break opened.unwrap(),
-            }
+    // A failed attempt to open it is not harmless: RocksDB rotates and purges its info logs before it takes the lock.
+    let is_locked = || {
+        let Ok(lock) = path.join("LOCK").canonicalize() else { return false };
+        let mut descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+        descriptors.any(|descriptor| descriptor.path().read_link().is_ok_and(|file| file == lock))
+    };
+    let closed = async {
+        while is_locked() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(WAIT, open).await.expect("the previous user closes the database")
+    tokio::time::timeout(WAIT, closed).await.expect("the previous user closes the database");
+    Database::open(path, columns, &MemoryBudget::new(8 << 20)).unwrap()
 }
 
 pub(in crate::consensus) async fn log(folder: &Path, clock: Clock) -> LogStore {
