@@ -46,11 +46,11 @@ export type Cause =
 export class Invalid extends Error {}
 
 export class Rejection extends Error {
-  constructor(
-    readonly reason: Cause,
-    detail = "",
-  ) {
+  readonly reason: Cause;
+
+  constructor(reason: Cause, detail = "") {
     super(detail);
+    this.reason = reason;
   }
 }
 

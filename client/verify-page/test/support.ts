@@ -29,8 +29,10 @@ export const ORIGINAL = file(`${PEOPLE}/originals/e1-released-cmp2.eml`);
 export class Vector {
   readonly name: string;
   readonly valid: boolean;
+  readonly fields: Record<string, unknown>;
 
-  constructor(readonly fields: Record<string, unknown>) {
+  constructor(fields: Record<string, unknown>) {
+    this.fields = fields;
     this.name = this.text("name");
     this.valid = fields.valid === true;
   }

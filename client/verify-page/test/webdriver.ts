@@ -77,7 +77,7 @@ export async function withFirefox(use: (send: Send) => Promise<void>): Promise<v
     MARIONETTE_PORT,
     async (socket) => {
       socket.setTimeout(TIMEOUT_MS, () => socket.destroy(new Error("the browser hangs")));
-      const chunks = on(socket, "data") as AsyncIterator<[Buffer], never>;
+      const chunks = on(socket, "data") as unknown as AsyncIterator<[Buffer], never>;
       const receive = async (): Promise<unknown> => {
         for (let bytes = Buffer.alloc(0); ;) {
           bytes = Buffer.concat([bytes, ...(await chunks.next()).value]);

@@ -28,8 +28,11 @@ export class Budget {
   private readonly left = { ...ALLOWANCE };
   private compressed = 0;
   private millisLeft = 300;
+  private readonly now: () => number;
 
-  constructor(private readonly now: () => number = () => performance.now()) {}
+  constructor(now: () => number = () => performance.now()) {
+    this.now = now;
+  }
 
   spend(resource: keyof typeof ALLOWANCE, amount = 1): void {
     this.left[resource] -= amount;

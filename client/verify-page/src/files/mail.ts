@@ -28,11 +28,12 @@ export function* pieces(bytes: Bytes, budget: Budget, depth = 0): Generator<Byte
 class Lines {
   at = 0;
   private readonly text: string;
+  readonly bytes: Bytes;
+  private readonly budget: Budget;
 
-  constructor(
-    readonly bytes: Bytes,
-    private readonly budget: Budget,
-  ) {
+  constructor(bytes: Bytes, budget: Budget) {
+    this.bytes = bytes;
+    this.budget = budget;
     this.text = ascii(bytes);
   }
 

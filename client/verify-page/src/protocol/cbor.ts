@@ -11,8 +11,11 @@ export const MAX_MILLIS = 253_402_300_799_999;
 
 export class Reader {
   private at = 0;
+  private readonly input: Bytes;
 
-  constructor(private readonly input: Bytes) {}
+  constructor(input: Bytes) {
+    this.input = input;
+  }
 
   isAt(major: number): boolean {
     return (this.input[this.at] ?? 0xff) >> 5 === major;

@@ -4,8 +4,11 @@ import { createHash } from "node:crypto";
 
 export class Random {
   private count = 0;
+  private readonly seed: string;
 
-  constructor(private readonly seed: string) {}
+  constructor(seed: string) {
+    this.seed = seed;
+  }
 
   below(limit: number): number {
     return createHash("sha256").update(`${this.seed} ${this.count++}`).digest().readUInt32BE() % limit;

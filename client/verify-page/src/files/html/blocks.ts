@@ -14,12 +14,13 @@ export class Block {
   /** Each element, and each character but spaces and line ends. */
   private total: number;
   private followsLineEnd = false;
+  private inherited: number;
+  private floatCount: number;
 
   /** `inherited` precedes the current element, which the sender's styles may have made inline. */
-  constructor(
-    private inherited = 0,
-    private floatCount = 0,
-  ) {
+  constructor(inherited = 0, floatCount = 0) {
+    this.inherited = inherited;
+    this.floatCount = floatCount;
     this.total = inherited;
   }
 

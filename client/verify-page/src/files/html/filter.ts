@@ -40,8 +40,11 @@ export class HtmlFilter {
   private readonly parser = new BoundedParser();
   private readonly styles = new StyleFilter();
   private partCount = 0;
+  private readonly resolvePicture: ResolvePicture;
 
-  constructor(private readonly resolvePicture: ResolvePicture) {}
+  constructor(resolvePicture: ResolvePicture) {
+    this.resolvePicture = resolvePicture;
+  }
 
   /** Empty if the part has neither text nor a picture, and absent if it is past a limit. */
   letter(source: string): string | undefined {
@@ -63,13 +66,16 @@ class Walker {
   private block = new Block();
   private hasContent = false;
   private out = "";
+  private readonly document: ParentNode;
+  private readonly styles: StyleFilter;
+  private readonly resolvePicture: ResolvePicture;
+  private readonly links: string[];
 
-  constructor(
-    private readonly document: ParentNode,
-    private readonly styles: StyleFilter,
-    private readonly resolvePicture: ResolvePicture,
-    private readonly links: string[],
-  ) {
+  constructor(document: ParentNode, styles: StyleFilter, resolvePicture: ResolvePicture, links: string[]) {
+    this.document = document;
+    this.styles = styles;
+    this.resolvePicture = resolvePicture;
+    this.links = links;
     const [base] = findElements(document, "base").flatMap((element) => attribute(element, "href") ?? []);
     this.baseUrl = base !== undefined && base.length <= MAX_BASE_URL_LENGTH ? parseUrl(base) : undefined;
   }
