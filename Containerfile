@@ -5,7 +5,7 @@
 #
 # ops/packaging/image builds the final stage from programs that are already compiled, in place of the stage "build".
 
-ARG BUILDER=docker.io/library/rust:1.95-bookworm
+ARG BUILDER=docker.io/library/rust:1.100-bookworm
 FROM ${BUILDER} AS build
 RUN apt-get update && apt-get install -y --no-install-recommends \
     clang libclang-dev libssl-dev mmdebstrap pkg-config python3

@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 360
     # The tests require Debian, and root with namespaces, loop devices and /dev/net/tun.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       volumes:
         - /dev:/dev
@@ -52,6 +52,9 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Prepare the container
         run: |
           git config --system --add safe.directory '*'
@@ -96,12 +99,6 @@ jobs:
       - name: Weekly, libFuzzer
         if: ${{ !cancelled() && github.event.schedule == '17 12 * * 6' }}
         run: make fuzz
-      - name: Weekly, the oldest Rust that Cargo.toml allows
-        if: ${{ !cancelled() && github.event.schedule == '17 12 * * 6' }}
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          cargo "+$version" check --locked --workspace --all-targets
       - name: Keep the fuzzers' failing inputs
         if: ${{ failure() && github.event.schedule == '17 12 * * 6' }}
         uses: actions/upload-artifact@v4

@@ -167,6 +167,11 @@ pub mod internal {
         pub use crate::messages::draft::Draft;
     }
 
+    #[cfg(feature = "pdf")]
+    pub mod http {
+        pub use crate::evidence::pades::http::client_builder;
+    }
+
     pub mod mail {
         pub use crate::messages::mail::{
             CoverMail, DetectionMethod, EXTENSION, MAGIC, MAX_FIELD, MAX_FORWARDED, MAX_HEADER, MAX_NESTED,

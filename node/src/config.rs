@@ -392,7 +392,8 @@ impl Config {
         let environment = Env::prefixed(ENVIRONMENT)
             .ignore(FLAG_VARIABLES)
             .filter(|key| !container_environment::is_service_link(key.as_str()));
-        let figment = Figment::new().merge(AnyEncodingToml::file_exact(path)).merge(environment.split("__"));
+        let file = AnyEncodingToml::file(path).search(false).required(true);
+        let figment = Figment::new().merge(file).merge(environment.split("__"));
         let mut config: Self = figment
             .extract()
             .map_err(|source| Error::Invalid { path: path.to_owned(), source: Box::new(source) })?;

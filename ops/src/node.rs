@@ -38,10 +38,10 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Timestamp;
+use fairpost_proto::os_rng;
 use fairpost_proto::server_identity_file::{self, NodeCard};
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::trust::Trust;
-use rand::rngs::OsRng;
 use serde::Serialize;
 
 use crate::init::{CreatedFiles, Error, METRICS_OFFSET};
@@ -282,7 +282,7 @@ pub(crate) fn write(
     let existing_member =
         settings.join_files.as_ref().and_then(|join_files| join_files.identity_and_old_share.as_ref());
     let identity =
-        existing_member.map_or_else(|| SigningKey::generate(&mut OsRng), |(identity, _)| identity.clone());
+        existing_member.map_or_else(|| SigningKey::generate(&mut os_rng()), |(identity, _)| identity.clone());
     operator::write_key(&files.register_file(folder, "identity.key"), &identity)?;
     let credentials = Credentials::generate(&identity, settings.tls_names, now)?;
     write_private(&files.register_file(folder, "tls.pem"), &credentials.to_pem()?)?;

@@ -23,7 +23,7 @@ pub use self::consensus::{
     voting_round,
 };
 pub use self::crypto::{
-    cert_chain, cose, key_encryption, mail_sealing, merkle, threshold_signing, tls_key_binding,
+    cert_chain, cose, key_encryption, mail_sealing, merkle, os_rng, threshold_signing, tls_key_binding,
 };
 pub use self::encoding::{armor, cbor, feature_level, ids, quorum};
 pub use self::mail::{delivery_terms, evidence, public_key_file, request, sealed_mail_header};

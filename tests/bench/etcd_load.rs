@@ -16,7 +16,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use rand::RngCore as _;
+use rand::Rng as _;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
@@ -50,8 +50,8 @@ impl Load {
         let connection = member.get(turn / self.members.len() % CONNECTIONS).context("no connection")?;
         let mut grpc = connection.clone();
         let (mut key, mut value) = (vec![0; 32], vec![0; VALUE]);
-        rand::thread_rng().fill_bytes(&mut key);
-        rand::thread_rng().fill_bytes(&mut value);
+        rand::rng().fill_bytes(&mut key);
+        rand::rng().fill_bytes(&mut value);
         grpc.ready().await?;
         let codec = ProstCodec::<PutRequest, PutResponse>::default();
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");

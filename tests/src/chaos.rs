@@ -31,8 +31,8 @@ use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::vote::Vote;
 use futures::future::join_all;
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tonic::Status;
 
@@ -182,27 +182,27 @@ async fn start_cluster(settings: Settings) -> anyhow::Result<RogueCluster> {
 impl ChaosTest {
     async fn run_round(&mut self, attack: Attack) -> anyhow::Result<()> {
         let mut fault = *NODE_FAULTS.choose(&mut self.random).unwrap_or(&NodeFault::None);
-        let mut node = self.random.gen_range(0..HONEST_NODES);
+        let mut node = self.random.random_range(0..HONEST_NODES);
         let mut branch = None;
         if attack == Attack::ForkedLog {
             // With the leader gone, an election needs the rogue, whose log is as long as anybody's.
             let (leader, tip) = self.leader_and_log_tip().await?;
             (branch, node) = (Some(tip), leader);
-            fault = if self.random.r#gen() { NodeFault::Kill } else { NodeFault::Paused };
+            fault = if self.random.random() { NodeFault::Kill } else { NodeFault::Paused };
         }
         println!("{attack:?}, {fault:?} of node {node}");
         *self.stats.attacks.entry(attack).or_default() += 1;
         *self.stats.faults.entry(fault).or_default() += 1;
         let mut contested = Vec::new();
-        for _ in 0..self.random.gen_range(2..5) {
+        for _ in 0..self.random.random_range(2..5) {
             contested.push(self.testbed.seal()?);
         }
         self.stats.exchanges += contested.len();
         self.inject_fault(fault, node, attack == Attack::ForkedLog)?;
         let fault_duration = if attack == Attack::ForkedLog { 3000..6000 } else { 100..2500 };
-        let fault_duration = Duration::from_millis(self.random.gen_range(fault_duration));
+        let fault_duration = Duration::from_millis(self.random.random_range(fault_duration));
         let requests = party_requests(&self.testbed, &contested, &mut self.random)?;
-        let mut random = ChaCha8Rng::from_rng(&mut self.random)?;
+        let mut random = ChaCha8Rng::from_rng(&mut self.random);
         let seen = {
             let (testbed, network) = (&self.testbed, &self.network);
             let process = testbed.cluster.process_id(node);
@@ -314,11 +314,11 @@ fn party_requests<'s>(
     let mut requests = Vec::new();
     for sealed in contested {
         for _ in 0..2 {
-            let first = Some(random.gen_range(0..=HONEST_NODES));
+            let first = Some(random.random_range(0..=HONEST_NODES));
             let options = Options { first, deadline: REQUEST_TIMEOUT, ..Options::default() };
             let client = Client::new(testbed.cluster.trust.clone(), options)?;
             let (operation, delay) =
-                (random.gen_range(0..5), Duration::from_millis(random.gen_range(0..300)));
+                (random.random_range(0..5), Duration::from_millis(random.random_range(0..300)));
             requests.push(async move {
                 tokio::time::sleep(delay).await;
                 let (sender, recipient) = (&testbed.people.sender, &testbed.people.recipient);
@@ -352,7 +352,7 @@ async fn run_attack(
     let (rogue, cluster) = (&testbed.rogue, &testbed.cluster);
     rogue.set_higher_vote(None);
     rogue.refuse_parties();
-    let (key_share, salt) = (rogue.key_share().clone(), random.r#gen::<usize>());
+    let (key_share, salt) = (rogue.key_share().clone(), random.random_range(0..=usize::MAX));
     match attack {
         Attack::Silence => rogue.set_share_handler(|_, _| None),
         // During the other attacks, the verdict of its share depends on the requester.
@@ -391,7 +391,7 @@ async fn run_attack(
             }
         }
         Attack::Denials => {
-            let kind = random.gen_range(0..3);
+            let kind = random.random_range(0..3);
             rogue.set_party_handler(move |_, _| async move {
                 match kind {
                     0 => Ok(ClientReply::Outcome(Outcome {
@@ -421,13 +421,13 @@ async fn cast_false_votes(testbed: &RogueCluster, contested: &[SealedMail], rand
     for sealed in contested {
         let leaf = Leaf {
             exchange: sealed.exchange(),
-            round: VotingRound::new(random.gen_range(1..4)).unwrap_or(VotingRound::FIRST),
+            round: VotingRound::new(random.random_range(1..4)).unwrap_or(VotingRound::FIRST),
             verdict: Verdict::ALL.choose(random).copied().unwrap_or(Verdict::Released),
             time: fairpost::now(),
             nro: sealed.nro().digest(),
             evidence: Some(Digest::of(b"evidence")),
         };
-        let sequence = status.sequence + random.gen_range(0..4);
+        let sequence = status.sequence + random.random_range(0..4);
         let vote = testbed.rogue.vote_for_leaves(sequence, (sequence, Digest::of(b"a log")), &[leaf]);
         for node in &testbed.honest {
             // The node may be down.
@@ -464,7 +464,7 @@ async fn fork_log_as_leader(
     for node in &testbed.honest {
         let mut fork = branch.clone();
         for sealed in contested {
-            let command: Command = match random.gen_range(0..4) {
+            let command: Command = match random.random_range(0..4) {
                 0 => testbed.withdrawal(sealed)?,
                 1 => testbed.refusal(sealed)?,
                 _ => testbed.receipt(sealed)?,
@@ -476,11 +476,11 @@ async fn fork_log_as_leader(
             if !sent.is_ok_and(|sent| sent.is_ok()) {
                 break;
             }
-            if random.gen_bool(0.6) {
+            if random.random_bool(0.6) {
                 let _ = testbed.send_rogue_vote(&entry, &[*node]).await;
             }
         }
     }
-    tokio::time::sleep(Duration::from_millis(random.gen_range(0..1500))).await;
+    tokio::time::sleep(Duration::from_millis(random.random_range(0..1500))).await;
     Ok(true)
 }

@@ -11,10 +11,10 @@ use fairpost_node::keys::KeyShareFile;
 use fairpost_ops::{init, operator};
 use fairpost_proto::armor;
 use fairpost_proto::bootstrap_proposal::Proposal;
+use fairpost_proto::os_rng;
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use fairpost_proto::threshold_signing::{self, KeyShare};
 use fairpost_proto::trust::Trust;
-use rand::rngs::OsRng;
 use threshold_crypto::Fr;
 use threshold_crypto::poly::Poly;
 
@@ -50,7 +50,7 @@ pub fn generate_key(folder: &Path) -> anyhow::Result<(Trust, Vec<KeyShare>)> {
     let approved = key_ceremony::read_proposal(&folder.join(init::PROPOSAL)).map_err(anyhow::Error::msg)?;
     let proposal = approved.agreed()?;
     let quorum = proposal.quorum();
-    let (commitment, shares) = threshold_signing::deal(quorum.q(), quorum.n(), &mut OsRng)?;
+    let (commitment, shares) = threshold_signing::deal(quorum.q(), quorum.n(), &mut os_rng())?;
     let genesis = proposal.genesis(commitment)?;
     let message = genesis.message();
     let signed: Vec<_> = (0..).zip(&shares).map(|(index, share)| (index, share.sign(&message))).collect();

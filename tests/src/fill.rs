@@ -34,6 +34,7 @@ use fairpost_proto::evidence::{MailReference, Nro, Nrr};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
+use fairpost_proto::os_rng;
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::Vote;
@@ -42,8 +43,7 @@ use fairpost_witness::ledger::{
     RecordedMailOutcome,
 };
 use fairpost_witness::signing::vote_tally::{self, CountedVote, Tally, VoteBitmap};
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use rand::Rng as _;
 
 use crate::dealer;
 
@@ -216,11 +216,11 @@ fn release_token(trust: &Trust, key: &KeyShare, leaf: &Leaf) -> anyhow::Result<(
 
 /// A command that releases a new exchange.
 fn release_command(trust: &Trust, people: &[Identity]) -> anyhow::Result<ClientCommand> {
-    let pick = || people.get(OsRng.next_u32() as usize % people.len()).context("there are no users");
+    let pick = || people.get(os_rng().next_u32() as usize % people.len()).context("there are no users");
     let (sender, recipient) = (pick()?, pick()?);
     let (mut nonce, mut content) = ([0; 16], [0; 32]);
-    OsRng.fill_bytes(&mut nonce);
-    OsRng.fill_bytes(&mut content);
+    os_rng().fill_bytes(&mut nonce);
+    os_rng().fill_bytes(&mut content);
     let created = fairpost::now();
     let terms = DeliveryTerms::new(UncheckedTerms {
         protocol: Protocol::Cmp2,

@@ -6,8 +6,9 @@ use reqwest::{Client, Method, RequestBuilder};
 
 /// Starts a request on a connection of its own, so that no idle one counts against a server's limits.
 pub fn request(method: Method, address: SocketAddr, path: &str) -> reqwest::Result<RequestBuilder> {
+    let tls = fairpost_api::tls::web_pki_client_config(tokio_rustls::rustls::RootCertStore::empty());
     let client =
-        Client::builder().no_proxy().tls_built_in_root_certs(false).pool_max_idle_per_host(0).build()?;
+        Client::builder().no_proxy().tls_backend_preconfigured(tls).pool_max_idle_per_host(0).build()?;
     Ok(client.request(method, format!("http://{address}{path}")))
 }
 

@@ -14,11 +14,11 @@ use fairpost_proto::delivery_terms::{Address, DeliveryTerms, Recipient, Sender, 
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
+use fairpost_proto::os_rng;
 use fairpost_proto::proof::Proof;
 use fairpost_proto::sealed_mail_header;
 use fairpost_proto::verify::{self, Report};
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use rand::Rng as _;
 
 use crate::Cluster;
 
@@ -89,7 +89,7 @@ impl Parties {
     /// Returns the terms of an exchange from the sender to the recipient that starts now and expires in an hour.
     pub fn terms(&self, cluster: &Cluster, protocol: Protocol, content: Digest) -> UncheckedTerms {
         let mut nonce = [0; 16];
-        OsRng.fill_bytes(&mut nonce);
+        os_rng().fill_bytes(&mut nonce);
         let (sender, recipient) = (&self.sender, &self.recipient);
         let created = fairpost::now();
         UncheckedTerms {
@@ -128,7 +128,7 @@ impl Parties {
         protocol: Protocol,
         garbage: &[u8],
     ) -> anyhow::Result<FraudulentMail> {
-        let salt = Salt::generate(&mut OsRng);
+        let salt = Salt::generate(&mut os_rng());
         let promised = mail_sealing::content_commitment(&salt, &test_mail()[..])?;
         let terms = DeliveryTerms::new(self.terms(cluster, protocol, promised))?;
         let recipient = self.recipient.sealing_key().public();

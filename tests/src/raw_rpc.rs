@@ -12,7 +12,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::request::{self, Method, Request};
-use rand::RngCore as _;
+use rand::Rng as _;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -33,7 +33,7 @@ pub fn member_channel(cluster: &Cluster, member: &SigningKey, to: usize) -> anyh
 /// Builds the request that an honest party would sign now.
 pub fn request(cluster: ClusterId, method: Method, nro: &Signed<Nro>, evidence: Option<&[u8]>) -> Request {
     let mut nonce = [0; 16];
-    rand::rngs::OsRng.fill_bytes(&mut nonce);
+    fairpost_proto::os_rng().fill_bytes(&mut nonce);
     Request {
         cluster,
         method,

@@ -32,7 +32,7 @@ class Systems(unittest.TestCase):
     def test_rust_must_be_new_enough(self) -> None:
         self.assert_refused("does not run.*rustup.rs", "cargo() { false; }")
         self.assert_refused("1.85.1 is too old.*rustup.rs", "cargo() { echo cargo 1.85.1; }")
-        for version in ("1.89.0", "1.100.0", "1.102.0-nightly"):
+        for version in ("1.100.0", "1.100.1", "1.102.0-nightly"):
             self.assertEqual(setup(f"cargo() {{ echo cargo {version} hash; }}").returncode, 0, version)
 
     def test_unusable_libraries_are_named(self) -> None:

@@ -10,7 +10,6 @@ use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use age::secrecy::ExposeSecret as _;
 use fairpost::{Address, Identity, Protocol, Span, Timestamp, Trust, ca, trust};
 use fairpost_fixtures::cluster::{offline, token_of};
 use fairpost_fixtures::mock_cluster::{Behaviour, MockCluster, certified};
@@ -68,7 +67,7 @@ impl<'a> GatewayBuilder<'a> {
     pub(crate) fn config(&self, settings: &str) -> Config {
         let [path, key] = ["gateway.toml", "gateway.key"].map(|name| self.directory.join(name));
         if !key.exists() {
-            write_secret(&key, age::x25519::Identity::generate().to_string().expose_secret());
+            write_secret(&key, crate::storage::encryption_at_rest::generate_key().0.as_str());
             write_secret(&self.directory.join("submission.secret"), LOGIN_SECRET);
         }
         let text = format!(
@@ -172,7 +171,7 @@ impl Gateway {
 
 impl Store {
     pub(crate) async fn execute_sql(&self, statements: &str) {
-        sqlx::Executor::execute(&*self.database().pool(), statements).await.unwrap();
+        sqlx::Executor::execute(&*self.database().pool(), sqlx::AssertSqlSafe(statements)).await.unwrap();
     }
 
     /// Completes `task` as if it had moved its mail to `stage`.
@@ -208,7 +207,7 @@ pub(crate) async fn serve_http(router: axum::Router) -> String {
 /// Returns a storage cipher with a new key.
 pub(crate) fn new_storage_cipher() -> StorageCipher {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
+    std::fs::write(file.path(), crate::storage::encryption_at_rest::generate_key().0.as_str()).unwrap();
     StorageCipher::open(file.path(), &[]).unwrap()
 }
 

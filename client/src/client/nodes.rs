@@ -7,7 +7,6 @@ use std::time::Duration;
 use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer, Target};
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::request::Method;
-use rand::Rng as _;
 
 use super::connection::Connection;
 use super::throttle::Throttle;
@@ -77,8 +76,7 @@ impl NodeList {
     pub(super) fn new(view: &View, options: Options) -> Result<Self, Error> {
         let nodes: Vec<Node> =
             view.members().iter().map(|member| Node::new(member, options)).collect::<Result<_, _>>()?;
-        let preferred_index =
-            options.first.unwrap_or_else(|| rand::thread_rng().gen_range(0..nodes.len().max(1)));
+        let preferred_index = options.first.unwrap_or_else(|| rand::random_range(0..nodes.len().max(1)));
         let health = vec![Health::Healthy; nodes.len()];
         let throttle = Mutex::new(Throttle::new(nodes.len(), view.quorum().f()));
         Ok(Self {

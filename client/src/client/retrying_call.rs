@@ -10,12 +10,12 @@ use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{GetNodeRequest, PartyRequest};
 use fairpost_common::text::excerpt;
+use fairpost_proto::os_rng;
 use fairpost_proto::request::{self, Method};
 use fairpost_proto::trust::Trust;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use rand::rngs::OsRng;
-use rand::{Rng as _, RngCore as _};
+use rand::Rng as _;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
@@ -350,7 +350,7 @@ impl Client {
     ) -> Result<Request<PartyRequest>, Error> {
         let nro = mail.nro().bytes();
         let mut nonce = [0; 16];
-        OsRng.fill_bytes(&mut nonce);
+        os_rng().fill_bytes(&mut nonce);
         let signed = identity.sign(request::Request {
             cluster: self.trust.cluster(),
             method,
@@ -459,7 +459,7 @@ pub fn retry_delay(status: &Status) -> Duration {
 
 /// A random jitter factor for a backoff, from 0.5 to 1, so that clients do not all retry at once.
 pub(super) fn jitter() -> f64 {
-    rand::thread_rng().gen_range(0.5..=1.0)
+    rand::random_range(0.5..=1.0)
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ use fairpost_api::tls::{
 };
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::trust::Trust;
-use rand::Rng as _;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 use tonic_health::pb::HealthCheckRequest;
@@ -206,7 +205,7 @@ pub fn hide_from_git(directory: &Path) -> std::io::Result<()> {
 /// A base port for which the ports of this many servers are free. They are below 32768, outside the ephemeral range.
 pub fn free_base_port(servers: u16) -> anyhow::Result<u16> {
     for _ in 0..100 {
-        let base = rand::thread_rng().gen_range(20_000..32_000);
+        let base = rand::random_range(20_000..32_000);
         let mut ports = (1..=servers).flat_map(|number| [base + number, base + METRICS_PORT_OFFSET + number]);
         if ports.all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
             return Ok(base);

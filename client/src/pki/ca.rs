@@ -20,8 +20,8 @@ use ed25519_dalek::{SigningKey, VerifyingKey, pkcs8};
 use fairpost_proto::cert_chain::{self, Anchor, Ed25519PublicKey};
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{Span, Timestamp};
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
+use rand::Rng as _;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, CustomExtension, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyUsagePurpose, NameConstraints,
@@ -274,7 +274,7 @@ impl<'c> Ca<'c> {
             let signed = hsm.generate_and_self_sign(parameters);
             return signed.map_err(|source| Error::Io { path: self.folder.to_owned(), source });
         }
-        let key = SigningKey::generate(&mut OsRng);
+        let key = SigningKey::generate(&mut os_rng());
         let certificate = parameters.self_signed(&x509::Signer::new(&key)).map_err(Error::Certificate)?;
         let mut text = Zeroizing::new(String::with_capacity(512));
         x509::append_key(&mut text, &key)?;
@@ -339,7 +339,7 @@ fn base_parameters(name: &str, now: Timestamp, days: u32) -> CertificateParams {
 /// A serial number with 126 random bits (RFC 5280 §4.1.2.2: positive, at most 20 bytes).
 fn serial() -> SerialNumber {
     let mut bytes = [0; 16];
-    OsRng.fill_bytes(&mut bytes);
+    os_rng().fill_bytes(&mut bytes);
     let [first, ..] = &mut bytes;
     *first = *first & 0x7f | 0x40;
     SerialNumber::from_slice(&bytes)
@@ -408,7 +408,7 @@ mod tests {
         let domains = ["example.org", ".example.net"].map(str::to_owned);
         let anchors =
             [Anchor::parse(Ca::new(folder.path()).init("Bound CA", &domains, now).unwrap()).unwrap()];
-        let key = SigningKey::generate(&mut OsRng).verifying_key();
+        let key = SigningKey::generate(&mut os_rng()).verifying_key();
         for (text, is_valid) in [
             ("anna@example.org", true),
             ("anna@post.example.net", true),
@@ -460,7 +460,7 @@ mod tests {
     #[test]
     fn nothing_outlives_the_ca_and_a_second_ca_does_not_replace_the_first() {
         let (folder, anchor, now) = init_ca();
-        let key = SigningKey::generate(&mut OsRng).verifying_key();
+        let key = SigningKey::generate(&mut os_rng()).verifying_key();
         let result = Ca::new(folder.path()).issue(
             &address("alice@example.org"),
             &key,

@@ -32,8 +32,8 @@ use fairpost_proto::cose::{self, Payload, Signed};
 use fairpost_proto::delivery_terms::{Address, AddressError};
 use fairpost_proto::ids::{KeyId, Timestamp};
 use fairpost_proto::mail_sealing::SealingKey;
+use fairpost_proto::os_rng;
 use fairpost_proto::{armor, public_key_file};
-use rand::rngs::OsRng;
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType,
 };
@@ -135,7 +135,7 @@ pub struct Identity {
 impl Identity {
     /// Generates new keys for this address.
     pub fn generate(address: Address) -> Self {
-        let (key, sealing_key) = (SigningKey::generate(&mut OsRng), SealingKey::generate(&mut OsRng));
+        let (key, sealing_key) = (SigningKey::generate(&mut os_rng()), SealingKey::generate(&mut os_rng()));
         Self { address, key, sealing_key, chain: None }
     }
 

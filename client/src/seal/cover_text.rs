@@ -162,7 +162,7 @@ mod tests {
 
     fn subject_text_and_html(mail: &[u8]) -> [String; 3] {
         let parsed = MessageParser::new().parse(mail).unwrap();
-        assert_eq!(parsed.attachment(0).unwrap().contents(), SEALED);
+        assert_eq!(parsed.attachments().next().unwrap().decoded(), SEALED);
         let subject = parsed.subject().unwrap().to_owned();
         [subject, parsed.body_text(0).unwrap().into_owned(), parsed.body_html(0).unwrap().into_owned()]
     }

@@ -18,10 +18,10 @@ use fairpost_proto::delivery_terms::{self, Address, DeliveryTerms, Recipient, Se
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp};
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
+use fairpost_proto::os_rng;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::{cbor, sealed_mail_header};
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use rand::Rng as _;
 use zeroize::Zeroizing;
 
 use crate::files::spool::{self, Spool};
@@ -215,14 +215,14 @@ fn seal_for(
     let now = now.unwrap_or_else(crate::now);
     let (recipient, decryption_policy) = resolve_addressee(to, identity, trust, protocol, now)?;
     let mut salt_bytes = Zeroizing::new([0; Salt::SIZE]);
-    OsRng.fill_bytes(&mut *salt_bytes);
+    os_rng().fill_bytes(&mut *salt_bytes);
     let salt = Salt::from_bytes(*salt_bytes);
     let start_offset = mail.stream_position()?;
     let content_commitment = mail_sealing::content_commitment(&salt, &mut mail)?;
     mail.seek(io::SeekFrom::Start(start_offset))?;
 
     let mut nonce = [0; 16];
-    OsRng.fill_bytes(&mut nonce);
+    os_rng().fill_bytes(&mut nonce);
     let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
     let terms = DeliveryTerms::new(UncheckedTerms {
         protocol,

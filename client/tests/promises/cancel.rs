@@ -8,7 +8,7 @@ use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 use fairpost_proto::ids::{Protocol, Verdict};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::timeout;
 
@@ -81,7 +81,7 @@ fn a_cancelled_call_can_be_retried_and_leaks_no_task() {
         let mut baseline = None;
         for round in 0..ROUNDS {
             let mut mail = world.sealed_mail(Protocol::Cmp2);
-            let mut delay = || Duration::from_micros(random.gen_range(0..15_000));
+            let mut delay = || Duration::from_micros(random.random_range(0..15_000));
             for _ in 0..3 {
                 let _dropped = timeout(delay(), client.redeem(&world.recipient, &mail)).await;
                 let mut watch = client.watch(&world.sender, &mail).unwrap();

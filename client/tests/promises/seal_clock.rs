@@ -19,7 +19,7 @@ use fairpost_fixtures::cluster::dealt;
 use fairpost_fixtures::mock_cluster::certified;
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::Member;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status};
 
@@ -70,7 +70,7 @@ impl SkewedCluster {
         }
         let (request_count, mut nodes) = (Arc::default(), JoinSet::new());
         let members = offset_millis.into_iter().enumerate().map(|(index, offset_millis)| {
-            let key = SigningKey::generate(&mut OsRng);
+            let key = SigningKey::generate(&mut os_rng());
             let node = TimeServer { offset_millis, request_count: Arc::clone(&request_count) };
             let address = serve(node, &key, &mut nodes);
             Member { name: format!("n{}", index + 1), address, identity: key.verifying_key() }

@@ -37,7 +37,7 @@ fn expand(mut service: ItemImpl) -> syn::Result<TokenStream> {
             }
         };
     }
-    let service_trait = service.trait_.as_ref().map(|(_, path, _)| path);
+    let service_trait = service.trait_.as_ref().map(|(path, _)| path);
     let self_type = &service.self_ty;
     Ok(TokenStream::from(quote! {
         const _: () = {

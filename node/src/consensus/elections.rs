@@ -35,7 +35,6 @@ use bytes::Bytes;
 use fairpost_proto::ids::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use rand::Rng as _;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{debug, info};
 
@@ -367,7 +366,7 @@ async fn wait_for_election_timeout<T: Transport>(
 fn random_election_timeout(handle: &RaftHandle) -> Duration {
     let options = handle.options();
     let is_only_member = handle.inner().vote_tracker.other_members(handle.id()).is_empty();
-    let election_timeout = rand::thread_rng().gen_range(options.election_min..=options.election_max);
+    let election_timeout = rand::random_range(options.election_min..=options.election_max);
     if is_only_member { options.heartbeat } else { election_timeout }
 }
 

@@ -382,7 +382,7 @@ impl<T: Transport> Connection<T> {
             match self.heartbeat(vote) {
                 Ok(heartbeat) => heartbeat.await,
                 // Never return, even if no heartbeat can be encoded: the caller's snapshot transfer decides the result.
-                Err(_) => return std::future::pending().await,
+                Err(_) => std::future::pending().await,
             }
             tokio::time::sleep(self.network.retry_interval).await;
         }

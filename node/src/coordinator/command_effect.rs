@@ -154,8 +154,8 @@ fn check_evidence(
 #[cfg(test)]
 mod tests {
     use fairpost_witness::ledger::CommandOutcome;
-    use rand::seq::SliceRandom as _;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::seq::{IndexedRandom as _, SliceRandom as _};
+    use rand::{RngExt as _, SeedableRng as _};
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
@@ -221,7 +221,7 @@ mod tests {
         for _ in 0..40 {
             let now = *[60, LIFETIME, LIFETIME + grace, LIFETIME + grace + skew].choose(&mut random).unwrap();
             let (mut ledger, leader_time) =
-                (MemoryLedger::new(), after(random.gen_range(now - skew..=now + skew)));
+                (MemoryLedger::new(), after(random.random_range(now - skew..=now + skew)));
             commands.shuffle(&mut random);
             for command in &commands {
                 let Ok(effect) = verify(view, command, after(now)) else { continue };

@@ -14,10 +14,10 @@ use fairpost_proto::evidence_log::{
     Entry, Header, PendingSignatures, Record, VerdictRecord, Verifier, split,
 };
 use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::os_rng;
 use fairpost_proto::trust::Trust;
 use fairpost_witness::records::TokenVerifier;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use rand::rngs::OsRng;
 use tonic::Streaming;
 
 use super::fetch_plan::{self, DownloadSource};
@@ -333,7 +333,7 @@ impl Batch {
             }
             entries.push(ArchivedLogEntry { entry, kept: leaf_records });
         }
-        for invalid_token in tokens.verify(&mut OsRng) {
+        for invalid_token in tokens.verify(&mut os_rng()) {
             verifier.refuse(&invalid_token);
         }
         match verifier.finish(clock::now()).findings.first.first() {

@@ -4,8 +4,8 @@ use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::key_ceremony::{Action, Ceremony, MemberSecrets, Message, Transcript};
+use fairpost_proto::os_rng;
 use fairpost_proto::proposal_approval::ApprovedProposal;
-use rand::rngs::OsRng;
 
 use super::state_machine::State;
 use crate::testing::TestSigners;
@@ -37,7 +37,7 @@ pub(super) fn finish(state: &mut State, world: &TestSigners) -> Vec<MemberSecret
     let mut all_secrets: Vec<Option<MemberSecrets>> = vec![None; world.identities.len()];
     while state.ceremony.outcome().is_none_or(|outcome| outcome.token.is_none()) {
         for (key, secrets) in world.identities.iter().zip(&mut all_secrets) {
-            for action in state.ceremony.next(key, secrets.as_ref(), &mut OsRng).unwrap() {
+            for action in state.ceremony.next(key, secrets.as_ref(), &mut os_rng()).unwrap() {
                 match action {
                     Action::Keep(new) => *secrets = Some(new),
                     Action::Erase => *secrets = None,

@@ -17,10 +17,10 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::key_share_escrow::{self, Escrow, OperatorKeyShare};
+use fairpost_proto::os_rng;
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::vote;
 use fairpost_witness::keys::{GuardedShare, IdentityKey, backup_content};
-use rand::rngs::OsRng;
 
 use super::passphrase::{self, Passphrase};
 
@@ -96,7 +96,7 @@ impl EncryptedKeyShareBackup {
         let (member, _) = view.member_by_key(key_id(&identity.verifying_key())).ok_or(Error::Content)?;
         let encrypted = match passphrase {
             Some(passphrase) => passphrase.encrypt(&secret)?,
-            None => Escrow::seal(view, member, &secret, &mut OsRng)?.to_bytes(),
+            None => Escrow::seal(view, member, &secret, &mut os_rng())?.to_bytes(),
         };
         Ok(Self { cluster: view.cluster(), epoch: view.epoch(), encrypted })
     }

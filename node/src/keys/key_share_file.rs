@@ -23,11 +23,11 @@ use fairpost_common::directories::{directory_of, sync_directory};
 use fairpost_common::text::excerpt;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
+use fairpost_proto::os_rng;
 use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment, SharePublicKey};
 use fairpost_witness::keys::GuardedShare;
 use parking_lot::RwLock;
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize as _, Zeroizing};
 
@@ -177,7 +177,7 @@ impl KeyShareFile {
     /// bound to a witness store that does not exist.
     pub fn create_to_deal(path: &Path, view: &View, member: &str, share: &KeyShare) -> Result<(), Error> {
         let mut nonexistent_witness_id = [0; 16];
-        OsRng.fill_bytes(&mut nonexistent_witness_id);
+        os_rng().fill_bytes(&mut nonexistent_witness_id);
         Self::write_new(path, view, member, share, Some(nonexistent_witness_id))
     }
 

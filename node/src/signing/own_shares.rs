@@ -8,11 +8,11 @@
 use std::sync::Arc;
 
 use fairpost_proto::cluster_config::View;
+use fairpost_proto::os_rng;
 use fairpost_proto::threshold_signing::{Message, SignatureShare, Token};
 use fairpost_witness::keys::{GuardedShare, Permit};
 use hashlink::LruCache;
 use parking_lot::Mutex;
-use rand::rngs::OsRng;
 
 use crate::host::cores;
 
@@ -57,7 +57,7 @@ impl OwnShares {
             .filter_map(|&(message, token)| Some((message, token?, self.cached_share(&message))))
             .collect();
         let are_valid =
-            own_key.is_some_and(|own_key| key.verify_batch_with_own_shares(own_key, &batch, &mut OsRng));
+            own_key.is_some_and(|own_key| key.verify_batch_with_own_shares(own_key, &batch, &mut os_rng()));
         #[cfg(test)]
         if !are_valid {
             *self.hashes.lock() += batch.len();

@@ -59,7 +59,7 @@ use fairpost_witness::signing::rollback_detection::{LatestSignatures, SignedMess
 use fairpost_witness::signing::safety_rules::{MerkleTreeHead, PriorSignatures};
 use fairpost_witness::signing::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use parking_lot::Mutex;
-use rand::RngCore as _;
+use rand::Rng as _;
 use tokio::sync::Notify;
 
 use crate::host::background_work::BackgroundThrottle;
@@ -342,7 +342,7 @@ impl Store {
 
     async fn create_store_id(&self) -> Result<[u8; 16], Error> {
         let mut id = [0; 16];
-        rand::rngs::OsRng.fill_bytes(&mut id);
+        fairpost_proto::os_rng().fill_bytes(&mut id);
         let mut ops = WriteOps::new();
         ops.put(META, STORE_ID, id.to_vec());
         self.writer.write(ops, Durability::Synced).await?;

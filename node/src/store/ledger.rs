@@ -221,7 +221,8 @@ impl Ledger {
     /// another edition by now.
     pub(crate) async fn state_in_edition(&self, edition: u64) -> Option<LedgerState> {
         let _paused = self.pause_commits().await;
-        Some(self.state()).filter(|_| self.edition() == edition)
+        let state = self.state();
+        (self.edition() == edition).then_some(state)
     }
 
     /// The number of the level in the view or the log, which may be below the one in force.

@@ -30,8 +30,8 @@ use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::key_ceremony::{Action, Ceremony, MemberError, MemberSecrets, Resharing};
 use fairpost_proto::key_share_escrow::{self, Escrow};
+use fairpost_proto::os_rng;
 use fairpost_proto::threshold_signing::{KeyShare, Message, SharePublicKey, SignatureShare};
-use rand::rngs::OsRng;
 use zeroize::Zeroizing;
 
 /// The witness's decision that `T` may be signed. All writes that justify it are synced.
@@ -93,7 +93,7 @@ impl IdentityKey {
         ceremony: &Ceremony,
         stored_secrets: Option<&MemberSecrets>,
     ) -> Result<Vec<Action>, MemberError> {
-        ceremony.next(&self.0, stored_secrets, &mut OsRng)
+        ceremony.next(&self.0, stored_secrets, &mut os_rng())
     }
 
     /// This member's next steps in a resharing.
@@ -103,7 +103,7 @@ impl IdentityKey {
         share: Option<&GuardedShare>,
         stored_secrets: Option<&MemberSecrets>,
     ) -> Result<Vec<Action>, MemberError> {
-        resharing.next(&self.0, share.map(|share| &share.0), stored_secrets, &mut OsRng)
+        resharing.next(&self.0, share.map(|share| &share.0), stored_secrets, &mut os_rng())
     }
 
     /// Encrypts both keys to the operators of `view`. `None` unless this is one of its members.
@@ -113,7 +113,7 @@ impl IdentityKey {
         share: &GuardedShare,
     ) -> Option<Result<Escrow, key_share_escrow::Error>> {
         let (member, _) = view.member_by_key(self.key_id())?;
-        Some(Escrow::seal(view, member, &backup_content(&self.0, &share.0), &mut OsRng))
+        Some(Escrow::seal(view, member, &backup_content(&self.0, &share.0), &mut os_rng()))
     }
 }
 

@@ -22,9 +22,9 @@ use fairpost::now;
 use fairpost_proto::evidence_log::{EncodedToken, PendingSignatures, VerdictRecord};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::os_rng;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::QuorumCertificate;
-use rand::rngs::OsRng;
 
 use super::Error;
 use super::segments::{file_name, parse_file_name};
@@ -121,6 +121,6 @@ fn valid_records(
         tokens.add(0, valid.len() as u64, record.leaf.exchange, record.leaf.verdict, token);
         valid.push(record);
     }
-    let invalid: HashSet<u64> = tokens.verify(&mut OsRng).into_iter().map(|token| token.index).collect();
+    let invalid: HashSet<u64> = tokens.verify(&mut os_rng()).into_iter().map(|token| token.index).collect();
     (0..).zip(valid).filter(|(index, _)| !invalid.contains(index)).map(|(_, record)| record).collect()
 }

@@ -40,12 +40,12 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
+use fairpost_proto::os_rng;
 use fairpost_proto::request::{self, Method};
 use fairpost_proto::threshold_signing::{
     self, KeyShare, Message, PublicKey, SharePublicKey, SignatureShare, Token,
 };
 use fairpost_proto::vote::Vote;
-use rand::rngs::OsRng;
 
 use super::StopCondition;
 use super::aggregate::cores;
@@ -242,10 +242,10 @@ impl<'a> CryptoBenchmark<'a> {
             time: now,
             nonce: random(),
         })?;
-        let server_key = SigningKey::generate(&mut OsRng);
+        let server_key = SigningKey::generate(&mut os_rng());
         let vote = vote(view, &server_key);
         let quorum = view.quorum();
-        let (commitment, mut keys) = threshold_signing::deal(quorum.q(), quorum.n(), &mut OsRng)?;
+        let (commitment, mut keys) = threshold_signing::deal(quorum.q(), quorum.n(), &mut os_rng())?;
         let share_sets = share_sets(&keys, quorum.q(), &Message::released(view.cluster(), prepared.exchange));
         let tokens = (0..MAX_TOKEN_BATCH).map(|_| -> Result<_, Error> {
             let message = Message::released(view.cluster(), ExchangeId::new(random()));
@@ -405,7 +405,7 @@ impl OperationInputs<'_> {
     }
 
     fn verify(&self, tokens: &[TokenAndShare]) -> bool {
-        self.key.verify_batch_with_own_shares(&self.share_key, tokens, &mut OsRng)
+        self.key.verify_batch_with_own_shares(&self.share_key, tokens, &mut os_rng())
     }
 
     fn verify_certificate(&self) -> bool {

@@ -14,7 +14,7 @@ use fairpost_proto::evidence::{MailReference, Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Timestamp};
 use fairpost_proto::request;
 use fairpost_proto::trust::Trust;
-use rand::RngCore as _;
+use rand::Rng as _;
 
 use super::users::TestUsers;
 
@@ -141,6 +141,6 @@ fn prepare_one(
 
 pub(super) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    rand::thread_rng().fill_bytes(&mut bytes);
+    rand::rng().fill_bytes(&mut bytes);
     bytes
 }

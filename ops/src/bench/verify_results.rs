@@ -4,12 +4,12 @@ use std::io::Cursor;
 
 use fairpost_api::v1::ProofParts;
 use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::os_rng;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::threshold_signing::{self, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::{self, ContentCheck};
 use fairpost_proto::vote::{self, QuorumCertificate};
-use rand::rngs::OsRng;
 
 use super::load::CompletedTestMail;
 use super::prepare::PreparedTestMail;
@@ -80,7 +80,7 @@ fn verify_batch(
     let (key, cluster) = (trust.public_key(), trust.cluster());
     let messages: Vec<_> =
         tokens.iter().map(|(exchange, token)| (Message::released(cluster, *exchange), *token)).collect();
-    if key.verify_batch(&messages, &mut OsRng) {
+    if key.verify_batch(&messages, &mut os_rng()) {
         return Ok(());
     }
     tokens.iter().try_for_each(|(exchange, token)| {
@@ -120,7 +120,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use fairpost_fixtures::cluster::token_of;
-    use rand::rngs::OsRng;
+    use fairpost_proto::os_rng;
 
     use super::super::prepare::prepare;
     use super::super::users::TestUsers;
@@ -140,7 +140,7 @@ mod tests {
         let now = fairpost::now();
         init::run(&init::Options::new(folder.path()), now).unwrap();
         let approved = bootstrap_proposal::read(&folder.path().join(init::PROPOSAL)).unwrap();
-        let (commitment, keys) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
+        let (commitment, keys) = threshold_signing::deal(3, 4, &mut os_rng()).unwrap();
         let genesis = approved.agreed().unwrap().genesis(commitment).unwrap();
         let sign = |message: Message| token_of(&keys, &message);
         let token = sign(genesis.message());

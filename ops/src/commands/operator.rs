@@ -13,7 +13,7 @@ use fairpost_common::output::print;
 use fairpost_ops::operator;
 use fairpost_ops::reconfiguration::ConfigEdit;
 use fairpost_proto::cert_chain::key_id;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
 
 use crate::RunCommand;
 use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
@@ -66,7 +66,7 @@ pub(crate) fn create_key(out: &Path) -> anyhow::Result<ExitCode> {
     if out.exists() {
         bail!("{} already exists, and was not changed; choose another file", out.display());
     }
-    let key = SigningKey::generate(&mut OsRng);
+    let key = SigningKey::generate(&mut os_rng());
     operator::write_key(out, &key)?;
     print(&key.verifying_key().to_public_key_pem(LineEnding::LF)?)?;
     let _ = writeln!(io::stderr(), "key {}", key_id(&key.verifying_key()));

@@ -11,8 +11,8 @@ use fairpost_proto::evidence_log::{
 };
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::os_rng;
 use fairpost_proto::trust::Trust;
-use rand::rngs::OsRng;
 
 use super::parallel_jobs;
 use super::report::VerificationReport;
@@ -195,7 +195,7 @@ impl Section {
                 }
             }
         }
-        tokens.verify(&mut OsRng).iter().for_each(|invalid_token| verifier.refuse(invalid_token));
+        tokens.verify(&mut os_rng()).iter().for_each(|invalid_token| verifier.refuse(invalid_token));
         (Some(verifier), new_digests, failure)
     }
 }
@@ -260,7 +260,7 @@ mod tests {
                 end => break end.err().map(|error| error.to_string()),
             }
         };
-        tokens.verify(&mut OsRng).iter().for_each(|error| verifier.refuse(error));
+        tokens.verify(&mut os_rng()).iter().for_each(|error| verifier.refuse(error));
         VerificationReport::new(trust, &verifier.finish(now()), problem)
     }
 

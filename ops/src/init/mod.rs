@@ -37,10 +37,10 @@ use fairpost_proto::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
 use fairpost_proto::cert_chain::{self, Anchor};
 use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::os_rng;
 use fairpost_proto::proposal_approval::{self, ApprovedProposal};
 use fairpost_proto::quorum::{self, Quorum};
 use fairpost_proto::server_identity_file;
-use rand::rngs::OsRng;
 
 pub(crate) use self::files::CreatedFiles;
 use crate::node::{self, CONFIG};
@@ -262,7 +262,7 @@ fn create_files(
     let ca = files.create_directory(root.join("ca"))?;
     let anchor =
         Anchor::parse(ca::Ca::new(&ca).init(&format!("{} development CA", options.name), &[], now)?)?;
-    let key = SigningKey::generate(&mut OsRng);
+    let key = SigningKey::generate(&mut os_rng());
     operator::write_key(&files.create_directory(root.join("operator"))?.join("operator.key"), &key)?;
     let mut members = Vec::new();
     for CreatedNode { name, listen, metrics, .. } in &nodes {

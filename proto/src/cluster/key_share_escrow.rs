@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use ed25519_dalek::SigningKey;
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 use zeroize::Zeroizing;
 
 use crate::cluster::cluster_config::View;
@@ -96,12 +96,7 @@ impl Escrow {
     /// # Errors
     ///
     /// If the view has no operators.
-    pub fn seal<R: RngCore + CryptoRng>(
-        view: &View,
-        member: u16,
-        secret: &[u8],
-        rng: &mut R,
-    ) -> Result<Self, Error> {
+    pub fn seal<R: CryptoRng>(view: &View, member: u16, secret: &[u8], rng: &mut R) -> Result<Self, Error> {
         let config = view.constitution();
         let threshold = usize::try_from(config.agreeing)
             .ok()

@@ -42,7 +42,7 @@
 use core::fmt;
 
 use blst::{blst_fp12, min_pk};
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 use sha2::{Digest as _, Sha256};
 use threshold_crypto::{G1Affine, G2Affine};
 use zeroize::Zeroizing;
@@ -147,7 +147,7 @@ impl fmt::Debug for EncryptedFileKey {
 }
 
 /// Encrypts `file_key` so that it can be decrypted only once the cluster with this key signs `message`.
-pub(crate) fn lock<R: RngCore + CryptoRng>(
+pub(crate) fn lock<R: CryptoRng>(
     key: &PublicKey,
     message: &Message,
     file_key: &[u8; KEY_BYTES],

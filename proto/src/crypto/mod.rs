@@ -11,3 +11,9 @@ mod signature_cache;
 pub mod threshold_signing;
 pub mod tls_key_binding;
 pub(crate) mod verify_cache;
+
+/// The operating system's random number generator, for keys and secrets. Unlike `rand::rng`, it has no state that a
+/// forked process would repeat. It panics if the system fails to deliver.
+pub fn os_rng() -> impl rand::CryptoRng {
+    rand::rand_core::UnwrapErr(rand::rngs::SysRng)
+}

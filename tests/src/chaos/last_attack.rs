@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use futures::future::{join_all, try_join_all};
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 use tokio::sync::watch;
 
 use super::{Attack, ChaosTest, HONEST_NODES, party_requests};
@@ -98,7 +98,7 @@ impl ChaosTest {
         }
         let (testbed, mails, seen, random) =
             (&self.testbed, &mut self.mails, &mut self.seen, &mut self.random);
-        for _ in 0..random.gen_range(2..5) {
+        for _ in 0..random.random_range(2..5) {
             mails.push(testbed.seal()?);
             self.stats.exchanges += 1;
         }
@@ -112,7 +112,7 @@ impl ChaosTest {
             let started_at = Instant::now();
             let conflicting_requests = join_all(party_requests(testbed, mails, random)?);
             let receipts = try_join_all(mails.iter().map(|mail| {
-                let client = testbed.client(random.gen_range(0..HONEST_NODES));
+                let client = testbed.client(random.random_range(0..HONEST_NODES));
                 async move {
                     let outcome = client?.redeem(&testbed.people.recipient, mail).await;
                     let outcome = outcome.with_context(|| format!("{} gets a verdict", mail.exchange()))?;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
@@ -59,10 +59,10 @@ impl Link {
 
     /// Draws the next packet's delay; `None` if the packet is dropped.
     fn draw_delay(&self, random: &mut ChaCha8Rng) -> Option<Duration> {
-        if !self.open || (self.loss > 0.0 && random.gen_bool(self.loss.clamp(0.0, 1.0))) {
+        if !self.open || (self.loss > 0.0 && random.random_bool(self.loss.clamp(0.0, 1.0))) {
             return None;
         }
-        let jitter = if self.jitter.is_zero() { 0.0 } else { random.r#gen::<f64>() };
+        let jitter = if self.jitter.is_zero() { 0.0 } else { random.random::<f64>() };
         Some(self.delay + self.jitter.mul_f64(jitter))
     }
 }

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 /// How long a hidden fault lasts, and for how long the other faults go on between two hidden ones.
@@ -123,7 +123,7 @@ pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault
     let mut hidden_faults = Vec::new();
     let mut next_hidden_at = HIDDEN_FAULT_DURATION;
     while elapsed < length {
-        let pause = Duration::from_millis(random.gen_range(500..2500));
+        let pause = Duration::from_millis(random.random_range(500..2500));
         if hidden_faults.is_empty() {
             hidden_faults = draw_hidden_faults(&mut random, nodes);
         }
@@ -139,9 +139,9 @@ pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault
             next_hidden_at = elapsed + HIDDEN_FAULT_DURATION;
             continue;
         }
-        let lasts = Duration::from_millis(random.gen_range(500..6000));
+        let lasts = Duration::from_millis(random.random_range(500..6000));
         planned.push(ScheduledFault { after: pause, fault: draw_fault(&mut random, nodes), lasts });
-        if random.gen_bool(0.25) {
+        if random.random_bool(0.25) {
             planned.push(ScheduledFault {
                 after: Duration::ZERO,
                 fault: draw_fault(&mut random, nodes),
@@ -159,13 +159,13 @@ pub fn schedule_without_spare(seed: u64, nodes: usize, length: Duration) -> Vec<
     let mut random = ChaCha8Rng::seed_from_u64(!seed);
     let (mut planned, mut elapsed) = (Vec::new(), Duration::ZERO);
     while elapsed < length {
-        let after = Duration::from_millis(random.gen_range(500..2500));
+        let after = Duration::from_millis(random.random_range(500..2500));
         let (fault, lasts) = if planned.len() % 2 == 0 {
             let outages = [Fault::Kill, Fault::Stop, Fault::Isolate, Fault::Deaf, Fault::HungDisk];
             let outage = outages.choose(&mut random).copied().unwrap_or(Fault::Kill);
-            (outage(Target::Leader), random.gen_range(7000..12_000))
+            (outage(Target::Leader), random.random_range(7000..12_000))
         } else {
-            (draw_fault(&mut random, nodes), random.gen_range(500..9000))
+            (draw_fault(&mut random, nodes), random.random_range(500..9000))
         };
         let lasts = Duration::from_millis(lasts);
         planned.push(ScheduledFault { after, fault, lasts });
@@ -176,9 +176,9 @@ pub fn schedule_without_spare(seed: u64, nodes: usize, length: Duration) -> Vec<
 
 /// One hidden fault of each kind, in random order: a run has time for only a few.
 fn draw_hidden_faults(random: &mut ChaCha8Rng, nodes: usize) -> Vec<Fault> {
-    let paths = if random.gen_bool(0.7) { nodes - 1 } else { 1 };
+    let paths = if random.random_bool(0.7) { nodes - 1 } else { 1 };
     let mut faults = [
-        HiddenFault::DeadResolver { count: random.gen_range(1..=2) },
+        HiddenFault::DeadResolver { count: random.random_range(1..=2) },
         HiddenFault::LargePacketsLost { target: draw_target(random, nodes), paths },
         HiddenFault::ForgottenConnections(draw_target(random, nodes)),
         HiddenFault::LostLogs,
@@ -188,12 +188,12 @@ fn draw_hidden_faults(random: &mut ChaCha8Rng, nodes: usize) -> Vec<Fault> {
 }
 
 fn draw_target(random: &mut ChaCha8Rng, nodes: usize) -> Target {
-    if random.gen_bool(0.4) { Target::Leader } else { Target::Node(random.gen_range(0..nodes)) }
+    if random.random_bool(0.4) { Target::Leader } else { Target::Node(random.random_range(0..nodes)) }
 }
 
 fn draw_fault(random: &mut ChaCha8Rng, nodes: usize) -> Fault {
     let target = draw_target(random, nodes);
-    match random.gen_range(0..16) {
+    match random.random_range(0..16) {
         0 | 1 => Fault::Kill(target),
         2 | 3 => Fault::Stop(target),
         4 => Fault::KillAll,
@@ -201,14 +201,14 @@ fn draw_fault(random: &mut ChaCha8Rng, nodes: usize) -> Fault {
         6 => Fault::Mute(target),
         7 => Fault::Deaf(target),
         8 => {
-            let one = random.gen_range(0..nodes);
-            Fault::Split(one, (one + random.gen_range(1..nodes)) % nodes)
+            let one = random.random_range(0..nodes);
+            Fault::Split(one, (one + random.random_range(1..nodes)) % nodes)
         }
-        9 => Fault::DelayAndLoss(random.gen_range(5..150), random.gen_range(0..20)),
+        9 => Fault::DelayAndLoss(random.random_range(5..150), random.random_range(0..20)),
         10 | 11 => {
             let offsets = [1_000, 2_000, 20_000, 3_600_000];
-            let offset = offsets.get(random.gen_range(0..offsets.len())).copied().unwrap_or_default();
-            Fault::Clock(target, if random.r#gen() { offset } else { -offset })
+            let offset = offsets.get(random.random_range(0..offsets.len())).copied().unwrap_or_default();
+            Fault::Clock(target, if random.random() { offset } else { -offset })
         }
         12 => Fault::FullDisk(target),
         13 => Fault::BrokenDisk(target),

@@ -6,8 +6,8 @@ use fairpost_api::v1::CommandResult;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::log_entry::Command;
 use futures::future::join_all;
-use rand::Rng;
-use rand::seq::SliceRandom as _;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng, RngExt as _};
 
 use super::{ForwardedBatch, Leadership, LogBranch, decided_results};
 use crate::rogue_cluster::RogueCluster;
@@ -53,7 +53,7 @@ impl<'a> Censor<'a> {
         random: &mut impl Rng,
     ) -> anyhow::Result<()> {
         let lies = [Kind::Decided, Kind::Invalid, Kind::Void, Kind::TooLate, Kind::TooEarly];
-        let lie = lies.choose(random).filter(|_| random.gen_ratio(5, 6));
+        let lie = lies.choose(random).filter(|_| random.random_ratio(5, 6));
         let (mut batches, mut unanswered) = (self.setup.rogue.accept_forwarded_batches().await, Vec::new());
         while let Some(ForwardedBatch { commands, responder, .. }) = batches.recv().await {
             if !commands.iter().any(&mut is_censored) {

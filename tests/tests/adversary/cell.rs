@@ -15,7 +15,7 @@ use fairpost_tests::rogue::run_attack_scenario;
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole};
 use fairpost_tests::{Cluster, Settings, call, eventually, request, sign_request};
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tonic::{Code, Status};
 
@@ -130,14 +130,14 @@ pub(crate) async fn run_cells_with(
         let result = tokio::time::timeout(CELL_TIMEOUT, run_attack_scenario(scenario)).await;
         let result = result.with_context(|| format!("the cell timed out after {CELL_TIMEOUT:?}")).flatten();
         let setup = result.with_context(replay).unwrap_or_else(|error| panic!("{error:?}"));
-        reusable = Some(setup).filter(|_| role != Role::Leader);
+        reusable = (role != Role::Leader).then_some(setup);
     }
 }
 
 async fn start_cluster(settings: Settings, role: Role, random: &mut Random) -> anyhow::Result<RogueCluster> {
     let rogue_role = match role {
         Role::Leader => RogueRole::Leader,
-        Role::Contact | Role::Follower => RogueRole::Follower(random.gen_range(1..=3)),
+        Role::Contact | Role::Follower => RogueRole::Follower(random.random_range(1..=3)),
     };
     let mut setup = RogueCluster::start(settings, rogue_role).await?;
     setup.honest.shuffle(random);

@@ -28,7 +28,7 @@ async fn a_quorum_certificate_at_one_node_opens_no_mail_without_a_proof() {
         let leadership = setup.rogue.become_leader(setup.branch.last).await?;
         let entry = setup.next_entry(&leadership, setup.receipt(&sealed)?)?;
         let (favourite, second) = (setup.honest[0], setup.honest[1]);
-        give_share_only_to(setup, Some(favourite).filter(|_| ally == Ally::Nobody));
+        give_share_only_to(setup, (ally == Ally::Nobody).then_some(favourite));
         // Two nodes have the receipt. The rogue's vote completes the quorum, and only the favourite gets it.
         for node in [favourite, second] {
             leadership.send_committed(node, &entry).await?;

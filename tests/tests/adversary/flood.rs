@@ -15,8 +15,8 @@ use fairpost_proto::log_entry::{ClientCommand, Command, EntryHeader};
 use fairpost_tests::rogue_cluster::RogueCluster;
 use fairpost_tests::{eventually, open, prove, test_mail};
 use futures::stream;
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tonic::Request;
 use tonic::transport::Channel;
@@ -104,7 +104,7 @@ async fn call(channel: Channel, load: &Load, mut random: Random) {
                 .await,
         ),
         Kind::Statement => {
-            drop(peer.get_statement(GetStatementRequest { exchange, round: random.r#gen() }).await)
+            drop(peer.get_statement(GetStatementRequest { exchange, round: random.random() }).await)
         }
         Kind::Suspicions => {
             drop(peer.suspect(SuspectRequest { suspicions: vec![ids.concat(); 64], command: vec![] }).await)
@@ -154,10 +154,10 @@ fn flood(setup: &RogueCluster, load: &Arc<Load>, calls: &Arc<AtomicU64>, random:
         for _ in 0..CALLS_PER_NODE {
             let channel = setup.rogue.channel(&setup.cluster, *node).unwrap();
             let (load, calls) = (Arc::clone(load), Arc::clone(calls));
-            let mut random = Random::from_rng(&mut *random).unwrap();
+            let mut random = Random::from_rng(&mut *random);
             tasks.spawn(async move {
                 loop {
-                    let next = Random::from_rng(&mut random).unwrap();
+                    let next = Random::from_rng(&mut random);
                     call(channel.clone(), &load, next).await;
                     calls.fetch_add(1, Ordering::Relaxed);
                 }

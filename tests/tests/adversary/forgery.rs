@@ -11,7 +11,7 @@ use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue_cluster::{RogueCluster, party_command};
 use fairpost_tests::{call, certified_identity, request, sign_request};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::cell::{Ally, Random, Role, Trace, party_request, run_cells, wait_for_state};
 
@@ -35,8 +35,8 @@ fn forged_commands(
         certified_identity(&folder.path().join("ca"), "recipient@example.org", 30, fairpost::now())?;
     let receipt = people.recipient.sign(Nrr(reference))?.bytes().to_vec();
     let mut flipped = receipt.clone();
-    let offset = random.gen_range(0..flipped.len());
-    flipped[offset] ^= 1 << random.gen_range(0..8);
+    let offset = random.random_range(0..flipped.len());
+    flipped[offset] ^= 1 << random.random_range(0..8);
     let released = |bytes: &[u8]| party_command(Verdict::Released, sealed, Some(bytes));
     let mut commands = vec![
         ("another's receipt", released(eve.sign(Nrr(reference))?.bytes())),

@@ -48,11 +48,11 @@ async fn a_receipt_that_a_contact_withholds_opens_no_mail() {
 #[ignore = "system, ci, long: slow"]
 async fn a_receipt_that_a_leader_sends_to_one_node_opens_no_mail_until_replicated() {
     run_cells("secret receipt", Role::Leader, &[Ally::Recipient], async |setup, _, random| {
-        use rand::Rng as _;
+        use rand::RngExt as _;
         let sealed = setup.seal()?;
         let leadership = setup.rogue.become_leader(setup.branch.last).await?;
         let entry = setup.next_entry(&leadership, setup.receipt(&sealed)?)?;
-        let one = setup.honest[random.gen_range(0..3)];
+        let one = setup.honest[random.random_range(0..3)];
         leadership.send_committed(one, &entry).await?;
         setup.wait_applied(&[one], entry.block.sequence).await?;
         setup.send_rogue_vote(&entry, &setup.honest).await?;

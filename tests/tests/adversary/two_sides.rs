@@ -6,7 +6,7 @@ use fairpost_proto::request::Method;
 use fairpost_tests::eventually;
 use fairpost_tests::rogue::{ForwardedBatch, Leadership, LogBranch, decided_results};
 use fairpost_tests::rogue_cluster::RogueCluster;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use tokio::sync::mpsc;
 
@@ -25,7 +25,7 @@ async fn race_requests(
     let mut nodes = setup.honest.clone();
     nodes.shuffle(random);
     let mut trace = Trace::default();
-    let delay = std::time::Duration::from_millis(random.gen_range(0..30));
+    let delay = std::time::Duration::from_millis(random.random_range(0..30));
     let (first, second) = tokio::join!(call_node(setup, nodes[0], methods[0], &sealed), async {
         tokio::time::sleep(delay).await;
         call_node(setup, nodes[1], methods[1], &sealed).await
@@ -84,7 +84,7 @@ async fn conflicting_requests_at_two_nodes_get_one_verdict() {
         // A late conflicting request does not change the verdict.
         let sealed = setup.seal()?;
         for method in [Method::Redeem, conflicting_methods(ally)[0]] {
-            let node = setup.honest[random.gen_range(0..3)];
+            let node = setup.honest[random.random_range(0..3)];
             let message = party_request(setup, method, &sealed, Ally::Nobody);
             let outcome = call_until_answered(setup, node, method, &message).await?;
             let verdict = verified_verdict(setup, &sealed, &outcome);
@@ -94,7 +94,7 @@ async fn conflicting_requests_at_two_nodes_get_one_verdict() {
         let sealed = [sealed, setup.seal()?];
         let methods = [conflicting_methods(ally)[0], Method::Redeem];
         for method in methods {
-            let node = setup.honest[random.gen_range(0..3)];
+            let node = setup.honest[random.random_range(0..3)];
             let message = party_request(setup, method, &sealed[1], Ally::Nobody);
             let outcome = call_until_answered(setup, node, method, &message).await?;
             let verdict = verified_verdict(setup, &sealed[1], &outcome);
@@ -137,7 +137,7 @@ async fn conflicting_requests_that_a_leader_both_orders_get_one_verdict() {
     run_cells("two sides", Role::Leader, &[Ally::Sender, Ally::Recipient], async |setup, ally, random| {
         let batches = setup.rogue.accept_forwarded_batches().await;
         let leadership = setup.rogue.become_leader(setup.branch.last).await?;
-        let (key_share, flip) = (setup.rogue.key_share().clone(), random.gen_range(0..2_u16));
+        let (key_share, flip) = (setup.rogue.key_share().clone(), random.random_range(0..2_u16));
         let other = if ally == Ally::Recipient { Verdict::Refused } else { Verdict::Withdrawn };
         setup.rogue.set_share_handler(move |caller, exchange| {
             let verdict = if caller % 2 == flip { Verdict::Released } else { other };
@@ -179,7 +179,8 @@ async fn a_late_vote_for_a_withdrawal_reverses_no_release() {
         });
         for _ in 0..3 {
             let sealed = setup.seal()?;
-            let (redeem_contact, withdraw_contact) = (setup.honest[random.gen_range(0..2)], setup.honest[2]);
+            let (redeem_contact, withdraw_contact) =
+                (setup.honest[random.random_range(0..2)], setup.honest[2]);
             let channel = setup.cluster.channel(redeem_contact)?;
             let redeeming = fairpost_tests::call(
                 &channel,
@@ -187,7 +188,7 @@ async fn a_late_vote_for_a_withdrawal_reverses_no_release() {
                 party_request(setup, Method::Redeem, &sealed, Ally::Nobody),
             );
             let (redeemed, withdrawn) = tokio::join!(redeeming, async {
-                tokio::time::sleep(std::time::Duration::from_millis(random.gen_range(0..20))).await;
+                tokio::time::sleep(std::time::Duration::from_millis(random.random_range(0..20))).await;
                 call_node(setup, withdraw_contact, Method::Withdraw, &sealed).await
             });
             for outcome in [redeemed, withdrawn].into_iter().flatten() {

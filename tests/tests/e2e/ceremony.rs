@@ -22,12 +22,12 @@ use fairpost_ops::operator;
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::{ClusterId, Protocol, Span, Verdict};
 use fairpost_proto::key_ceremony::Message;
+use fairpost_proto::os_rng;
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use fairpost_tests::{
     Cluster, CommandOutput, Parties, Settings, ctl, eventually, open, prove, raft_group_request, run,
     test_mail, with_timeout,
 };
-use rand::rngs::OsRng;
 use tonic::{Code, Request};
 
 const HOUR: Span = Span::from_seconds(3600);
@@ -149,8 +149,8 @@ async fn the_ceremony_waits_for_an_absent_member_and_names_it() {
     let waiting = wait_for_ceremony_error(&cluster, &["--timeout", "3"], "waiting for 1 of n4 (join)").await;
     assert!(waiting.contains("n4 does not answer"), "{waiting}");
     // No node has a key share or a trust file yet.
-    for node in 0..3 {
-        let config = Config::load(&cluster.nodes[node].config).unwrap();
+    for node in &cluster.nodes[..3] {
+        let config = Config::load(&node.config).unwrap();
         assert!(!config.share.exists() && !config.trust.exists());
     }
     let without = ceremony(&cluster, &["--without", "n4", "--again"]).await;
@@ -282,7 +282,7 @@ async fn the_ceremony_admits_only_its_members_and_operators() {
     eventually("n1 to report its ceremony progress", async || progress(&cluster, 0).await).await.unwrap();
     let approved = read_proposal(&cluster.path().join("cluster.proposal")).unwrap();
     let member = &approved.proposal().members()[0];
-    let stranger = Credentials::generate(&SigningKey::generate(&mut OsRng), &[], fairpost::now()).unwrap();
+    let stranger = Credentials::generate(&SigningKey::generate(&mut os_rng()), &[], fairpost::now()).unwrap();
     for (credentials, code) in [(None, Code::Unauthenticated), (Some(&stranger), Code::PermissionDenied)] {
         let config = client_config(ExpectedPeer::Identity(member.identity), credentials).unwrap();
         let node = channel(&member.address.parse().unwrap(), config, ChannelOptions::default());

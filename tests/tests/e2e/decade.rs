@@ -16,8 +16,7 @@ use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{
     Cluster, DEADLINE, Parties, Settings, ctl, open, prove, test_mail, wait_for_epoch_start,
 };
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::seq::IndexedRandom as _;
 
 use crate::helpers::approved_change;
 
@@ -58,8 +57,8 @@ fn members(cluster: &Cluster) -> Vec<usize> {
 
 /// Kills a random member at a random moment within `within_millis`, and restarts it.
 async fn crash(cluster: &mut Cluster, within_millis: u64) {
-    let node = *members(cluster).choose(&mut rand::thread_rng()).unwrap();
-    let pause = rand::thread_rng().gen_range(0..within_millis);
+    let node = *members(cluster).choose(&mut rand::rng()).unwrap();
+    let pause = rand::random_range(0..within_millis);
     tokio::time::sleep(Duration::from_millis(pause)).await;
     eprintln!("killing {} after {pause} ms", cluster.nodes[node].name);
     cluster.kill(node).unwrap();

@@ -82,7 +82,7 @@ async fn the_command_decides_what_a_signal_means() {
     assert_eq!(dev.evaluate("os.getpgrp()").await, dev.process.id().map(|id| id.to_string()));
     let mut signals =
         ["INT", "TERM", "HUP", "QUIT", "USR1"].map(|name| [(name, "-"), (name, "")]).concat().repeat(3);
-    signals.shuffle(&mut rand::thread_rng());
+    signals.shuffle(&mut rand::rng());
     for (name, prefix) in signals {
         dev.assert_signalled_once(name, prefix).await;
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, open, prove, test_mail};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 /// The environment variable that repeats a failed run.
@@ -26,9 +26,9 @@ async fn a_node_killed_at_any_moment_loses_no_exchange() {
     let people = Parties::new(&cluster).unwrap();
     for round in 0..ROUNDS {
         // The victim is random, so it may be the contact, the leader or another node.
-        let (contact, victim) = (random.gen_range(0..4), random.gen_range(0..4));
+        let (contact, victim) = (random.random_range(0..4), random.random_range(0..4));
         let (moment, protocol) =
-            (random.gen_range(0..60), if random.r#gen() { Protocol::Cmp1 } else { Protocol::Cmp2 });
+            (random.random_range(0..60), if random.random() { Protocol::Cmp1 } else { Protocol::Cmp2 });
         let options = Options {
             first: Some(contact),
             attempt: Duration::from_secs(3),

@@ -97,8 +97,8 @@ async fn shift_all_clocks(
     other_millis: i64,
 ) -> anyhow::Result<bool> {
     let leader = testbed.wait_for_leader().await?;
-    for node in 0..4 {
-        testbed.clocks[node].set_offset(if node == leader { leader_millis } else { other_millis })?;
+    for (node, clock) in testbed.clocks.iter().enumerate().take(4) {
+        clock.set_offset(if node == leader { leader_millis } else { other_millis })?;
     }
     let (client, mut latencies) = (testbed.cluster.client(leader)?, Vec::new());
     for _ in 0..10 {

@@ -7,7 +7,7 @@ use fairpost_tests::damage::flip_bit;
 use fairpost_tests::fault_injection::{FaultCluster, Link, Network, command};
 use fairpost_tests::{Settings, binary, eventually, get_proof, wait_for_epoch_start};
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use crate::scenario;
@@ -60,7 +60,7 @@ async fn inject(
             if database == "ledger" {
                 testbed.network.set_all(Link::CLEAR);
             }
-            flip_bit(&testbed.cluster.data_directory(victim).join(database), random.gen_range(0..200))?;
+            flip_bit(&testbed.cluster.data_directory(victim).join(database), random.random_range(0..200))?;
             launch_and_wait(testbed, victim).await?;
             if database == "ledger" {
                 wait_for_repair(testbed).await?;
@@ -71,7 +71,7 @@ async fn inject(
             for node in 0..4 {
                 testbed.kill(node)?;
                 let namespace = format!("--net=/run/netns/{}", Network::namespace(node));
-                let limit = format!("--nofile={}", random.gen_range(14..22));
+                let limit = format!("--nofile={}", random.random_range(14..22));
                 let config = testbed.cluster.nodes[node].config.display().to_string();
                 let output =
                     command("nsenter", [&namespace, "prlimit", &limit, &program, "run", "--config", &config]);
@@ -82,7 +82,7 @@ async fn inject(
             }
         }
         Fault::BrokenLink => {
-            testbed.network.set_both(victim, (victim + random.gen_range(1..4)) % 4, Link::CUT)
+            testbed.network.set_both(victim, (victim + random.random_range(1..4)) % 4, Link::CUT)
         }
     }
     Ok(())
@@ -119,10 +119,10 @@ scenario!(
             for fault in faults {
                 println!("{fault:?}, n{}", victim + 1);
                 inject(&mut testbed, fault, victim, &mut random).await?;
-                mails.push(open_via(&testbed, seal(&testbed)?, random.gen_range(0..4)).await?);
+                mails.push(open_via(&testbed, seal(&testbed)?, random.random_range(0..4)).await?);
             }
             wait_for_epoch_start(&testbed.cluster.reconfigure(&["key", "refresh"]).await?).await;
-            mails.push(open_via(&testbed, pending, random.gen_range(0..4)).await?);
+            mails.push(open_via(&testbed, pending, random.random_range(0..4)).await?);
             testbed.network.set_all(Link::CLEAR);
             testbed.cluster.wait_healthy().await?;
             for node in 0..4 {

@@ -8,9 +8,9 @@ use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::Protocol;
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
+use fairpost_proto::os_rng;
 use fairpost_tests::postfix::{ALIAS, ALIAS_TARGET};
 use fairpost_tests::{Parties, certified_identity, run};
-use rand::rngs::OsRng;
 
 use super::browser::Browser;
 use super::letters::pack;
@@ -106,7 +106,7 @@ async fn gateway_domain_accepts_only_known_addresses() {
 
 /// Builds a sealed part whose encrypted content differs from what its sender has signed.
 fn seal_fraudulent_mail(provider: &TestProvider, parties: &Parties) -> (DeliveryTerms, Vec<u8>) {
-    let (salt, trust) = (Salt::generate(&mut OsRng), &provider.cluster.trust);
+    let (salt, trust) = (Salt::generate(&mut os_rng()), &provider.cluster.trust);
     let commitment =
         mail_sealing::content_commitment(&salt, &b"Subject: Lease\n\nYou may stay.\n"[..]).unwrap();
     let mut fields = parties.terms(&provider.cluster, Protocol::Cmp1, commitment);

@@ -12,7 +12,7 @@ use fairpost::{Identity, SealedMail};
 use fairpost_tests::postfix::MailServer;
 use fairpost_tests::{certified_identity, eventually};
 use futures::future::join_all;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::letters::header;
@@ -48,8 +48,8 @@ async fn each_mail_has_one_outcome_despite_random_kills() {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let kill_at_random = async {
         for _ in 0..total / MAILS_PER_KILL {
-            tokio::time::sleep(Duration::from_millis(random.gen_range(0..MAX_PAUSE_MILLIS))).await;
-            let (target, index) = (random.gen_range(0..4), random.r#gen::<usize>());
+            tokio::time::sleep(Duration::from_millis(random.random_range(0..MAX_PAUSE_MILLIS))).await;
+            let (target, index) = (random.random_range(0..4), random.random_range(0..=usize::MAX));
             match target {
                 0 => {
                     println!("the gateway is killed");

@@ -8,7 +8,7 @@ pub(crate) const USER_AGENT_VALUE: &str = concat!("fairpost-gateway/", env!("CAR
 
 /// The start of every HTTP client. Web application firewalls block requests without a User-Agent.
 pub(crate) fn http_client() -> reqwest::ClientBuilder {
-    reqwest::Client::builder().user_agent(USER_AGENT_VALUE)
+    fairpost::internal::http::client_builder().user_agent(USER_AGENT_VALUE)
 }
 
 /// Connects to `HOST:PORT`. `TcpStream::connect` would wait minutes for a silent address before it tries the next.

@@ -228,7 +228,7 @@ impl Config {
         let merged = Figment::new().merge(Toml::string(&main.text)).merge(environment);
         let mut config: Self = merged.extract().map_err(|error: figment::Error| {
             if error.path.is_empty()
-                || error.metadata.as_ref().is_some_and(|from| from.name.contains(ENVIRONMENT))
+                || error.origins().iter().any(|from| from.metadata.name.contains(ENVIRONMENT))
             {
                 return Error::Invalid { path: path.to_owned(), source: Box::new(error) };
             }

@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::armor;
-use toml_edit::{ImDocument, Item};
+use toml_edit::{Document, Item};
 
 use super::{Config, Error};
 use crate::model::retention::Setting;
@@ -64,7 +64,7 @@ impl ConfigFile {
 
     /// The line of the first key or value below `keys` that the message `problem` mentions, or else the line of `keys`.
     fn line_number(&self, keys: &[&str], problem: &str) -> Option<usize> {
-        let document = ImDocument::parse(self.text.as_str()).ok()?;
+        let document = Document::parse(self.text.as_str()).ok()?;
         let (mut item, mut span) = (document.as_item(), None);
         for key in keys {
             let find_by_name =

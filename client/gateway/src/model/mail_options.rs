@@ -7,7 +7,7 @@ use std::str::FromStr;
 use fairpost::Span;
 use fairpost_common::text::sanitized_line;
 use fairpost_mime::mime::FileList;
-use rand::seq::SliceRandom as _;
+use rand::seq::IndexedRandom as _;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 
@@ -209,7 +209,9 @@ impl SecondFactor {
     /// A random passphrase of 59 bits, without characters that are mistaken for each other.
     pub(crate) fn generated_passphrase() -> Self {
         let character = |_| {
-            b"abcdefghjkmnpqrstuvwxyz23456789".choose(&mut rand::rngs::OsRng).map(|byte| char::from(*byte))
+            b"abcdefghjkmnpqrstuvwxyz23456789"
+                .choose(&mut fairpost_proto::os_rng())
+                .map(|byte| char::from(*byte))
         };
         let groups = [(); 3].map(|()| (0..4).filter_map(character).collect::<String>());
         Self::Passphrase { passphrase: groups.join("-"), is_generated: true }

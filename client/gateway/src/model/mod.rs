@@ -22,7 +22,7 @@ pub(crate) mod task;
 mod timeline;
 
 use fairpost::Address;
-use rand::RngCore as _;
+use rand::Rng as _;
 use sha2::{Digest as _, Sha256};
 
 pub use access_scope::{AddressOrDomain, ApiKey, KeyPurpose};
@@ -69,7 +69,7 @@ pub(crate) fn address_hash(address: &Address) -> String {
 /// An unguessable id of 32 hexadecimal digits.
 pub(crate) fn random_id() -> String {
     let mut bytes = [0; 16];
-    rand::rngs::OsRng.fill_bytes(&mut bytes);
+    fairpost_proto::os_rng().fill_bytes(&mut bytes);
     hex::encode(bytes)
 }
 

@@ -19,7 +19,7 @@ pub(super) fn with_token(request: RequestBuilder, token: &str) -> RequestBuilder
 mod tests {
     #[test]
     fn tokens_may_have_umlauts_but_no_newline() {
-        let client = reqwest::Client::new();
+        let client = crate::common::network::http_client().build().unwrap();
         let request = |token| super::with_token(client.get("http://127.0.0.1/"), token).build();
         assert_eq!(request("grün").unwrap().headers()["authorization"].as_bytes(), "Bearer grün".as_bytes());
         assert!(request("a\nb").is_err());

@@ -14,7 +14,6 @@ use anyhow::{Context as _, ensure};
 use fairpost::seal::clock_skew::ClockSkew;
 use fairpost::{Client, Identity, SealedMail, Timestamp, Trust, client, trust};
 use futures::future::join_all;
-use rand::Rng as _;
 use tokio::time::{sleep, timeout};
 
 use crate::config::Cluster as Settings;
@@ -216,7 +215,7 @@ impl ClusterPool {
     pub(crate) fn choose(&self) -> anyhow::Result<&Cluster> {
         let total_weight: u64 = self.weighted_clusters.iter().map(|(_, weight)| u64::from(*weight)).sum();
         ensure!(total_weight > 0, "no cluster accepts new mails: give one in [[clusters]] a weight above 0");
-        self.at_weight_offset(rand::thread_rng().gen_range(0..total_weight))
+        self.at_weight_offset(rand::random_range(0..total_weight))
             .context("internal error: no cluster was selected for the mail")
     }
 

@@ -12,7 +12,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use fairpost::internal::secret_file;
 use fairpost_common::text::sanitized_line;
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, DecodingKey, Validation};
+use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Validation};
 use reqwest::{Client, redirect};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -32,6 +32,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// How far, in seconds, a provider's clock may be behind ours, and its own servers' clocks apart.
 const MAX_SKEW_SECONDS: f64 = 300.0;
 const LEEWAY_SECONDS: f64 = 10.0;
+/// RFC 7518 §3.3 requires this size, and jsonwebtoken does not check it.
+const MIN_RSA_BITS: usize = 2048;
 
 /// An OpenID provider, as a table `[oidc.NAME]` describes it.
 pub struct OpenIdProvider {
@@ -374,7 +376,7 @@ impl OpenIdProvider {
         validation.set_audience(&[&self.settings.client_id]);
         validation.validate_nbf = true;
         let verify_with = |key: &Value| {
-            let decoding_key = DecodingKey::from_jwk(&Jwk::deserialize(key)?)?;
+            let decoding_key = parse_signing_key(key)?;
             let claims = jsonwebtoken::decode::<Claims>(token, &decoding_key, &validation)
                 .context("the token is invalid")?
                 .claims;
@@ -422,6 +424,35 @@ impl OpenIdProvider {
                 "the ID token lacks auth_time: enable that claim at the provider, or set allow_missing_auth_time"
             ))),
             _ => Ok(()),
+        }
+    }
+}
+
+fn parse_signing_key(jwk: &Value) -> anyhow::Result<DecodingKey> {
+    let key = DecodingKey::from_jwk(&Jwk::deserialize(jwk)?)?;
+    if let DecodingKeyKind::RsaModulusExponent { n, .. } = key.kind() {
+        let bits = 8 * n.iter().skip_while(|byte| **byte == 0).count();
+        ensure!(
+            bits >= MIN_RSA_BITS,
+            "the provider's RSA key is too short: give it one of {MIN_RSA_BITS} bits or more"
+        );
+    }
+    Ok(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine as _;
+    use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+
+    #[test]
+    fn short_rsa_keys_are_refused() {
+        for (zeros, bytes, is_accepted) in
+            [(0, 128, false), (128, 128, false), (0, 255, false), (0, 256, true), (1, 512, true)]
+        {
+            let modulus = BASE64_URL_SAFE_NO_PAD.encode([vec![0; zeros], vec![0xff; bytes]].concat());
+            let jwk = serde_json::json!({"kty": "RSA", "n": modulus, "e": "AQAB"});
+            assert_eq!(super::parse_signing_key(&jwk).is_ok(), is_accepted, "{zeros} + {bytes}");
         }
     }
 }

@@ -7,6 +7,11 @@
 //! with any of them. So a key is rotated by putting a new one first, and a lost one is replaced by adding a recovery
 //! key: nothing has to be encrypted again.
 
+#![expect(
+    deprecated,
+    reason = "age prefers post-quantum keys, but gateways and their owners hold X25519 keys"
+)]
+
 mod own_keys;
 
 use std::io::{BufRead, Read, Write};

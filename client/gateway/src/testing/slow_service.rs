@@ -87,7 +87,8 @@ impl SlowService {
 
     /// Serves the time stamps of the service at `url`. Returns its own URL.
     pub(crate) async fn serve_timestamps(&self, url: &str) -> String {
-        let (service, url, client) = (self.clone(), url.to_owned(), reqwest::Client::new());
+        let (service, url, client) =
+            (self.clone(), url.to_owned(), crate::common::network::http_client().build().unwrap());
         serve_http(Router::new().fallback(move |query: Bytes| async move {
             service.call().await;
             let request = client.post(url).header("content-type", "application/timestamp-query").body(query);

@@ -8,7 +8,7 @@
 //!
 //! The report quotes the other server, so it is parsed strictly: no reply can pass for a field or a part.
 
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::{HeaderName, MessageParser};
 
 use super::sanitize_to_line;
 
@@ -27,9 +27,8 @@ pub struct Acceptance {
 fn parse_local_report(mail: &[u8]) -> Option<(String, Option<u64>)> {
     let header = MessageParser::new().parse_headers(mail)?;
     let has_received_from = header.headers().iter().any(|field| {
-        let value = mail.get(field.offset_start() as usize..field.offset_end() as usize).unwrap_or_default();
-        field.name().eq_ignore_ascii_case("received")
-            && value.split(u8::is_ascii_whitespace).any(|word| word.eq_ignore_ascii_case(b"from"))
+        field.name() == HeaderName::Received
+            && field.raw_value().split(u8::is_ascii_whitespace).any(|word| word.eq_ignore_ascii_case(b"from"))
     });
     if has_received_from {
         return None;

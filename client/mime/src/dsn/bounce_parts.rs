@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use mail_parser::{Message, MessageParser, MimeHeaders as _};
+use mail_parser::{Message, MessageParser};
 
 use super::{address, bounce_phrases};
 
@@ -100,7 +100,7 @@ impl ReportParts {
     }
 
     fn read_header(&mut self, header: &Message<'_>) {
-        let raw = |name: &'static str| header.header_raw(name);
+        let raw = |name: &'static str| str::from_utf8(header.headers().get(name)?.raw_value()).ok();
         let from = header.from().and_then(|from| from.first());
         self.from = raw("From").map(|raw| match from.and_then(|from| from.address()) {
             Some(address) => address::normalize(address),
@@ -204,7 +204,9 @@ impl<'m> PartScanner<'m> {
             body: self.take_body(in_original || is_original),
             media_type,
             charset: token(media.and_then(|media| media.attribute("charset"))),
-            transfer_encoding: token(parsed.as_ref().and_then(|parsed| parsed.content_transfer_encoding())),
+            transfer_encoding: token(
+                parsed.as_ref().and_then(|parsed| parsed.root_part().content_transfer_encoding()),
+            ),
         })
     }
 

@@ -1,6 +1,6 @@
 //! The events in an iCalendar part (RFC 5545), as far as a reader needs them: what, when and where.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use time::macros::format_description;
 use time::{Date, Duration, PrimitiveDateTime, Time};
 
@@ -126,7 +126,7 @@ impl Event {
         Some(last).filter(|last| Some(last) != self.start.as_ref())
     }
 
-    pub fn render(&self, texts: &dyn Texts) -> Markup {
+    pub fn render(&self, texts: &dyn Texts) -> Html {
         let format_time = |time: Option<EventTime>| time.map(|time| time.text(texts));
         let rows = [
             (texts.get("read-event-start"), format_time(self.start.clone()).unwrap_or_default()),

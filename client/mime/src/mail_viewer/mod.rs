@@ -208,3 +208,8 @@ impl Attachment {
         self.index()?.resume(start, |offset| self.content.slice(offset..u64::MAX))
     }
 }
+
+/// Appends markup as it is, and text escaped.
+fn push_html(out: &mut String, content: impl maud::ToHtml) {
+    out.push_str(&content.to_html().into_string());
+}

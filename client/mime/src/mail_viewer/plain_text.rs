@@ -2,11 +2,12 @@
 
 use std::io::{self, BufRead as _, Read as _};
 
-use maud::{Markup, PreEscaped, Render as _};
+use maud::Html;
 use url::Url;
 
 use super::html::plain_blocks;
 use super::spooled_content::TempFileRange;
+use crate::mail_viewer::push_html;
 
 /// Longer lines are read in chunks.
 const MAX_LINE_BYTES: u64 = 4 << 10;
@@ -128,12 +129,12 @@ pub(super) fn with_direction_marks(text: &str) -> String {
     marked_text
 }
 
-pub(super) fn render(text: &str) -> Markup {
+pub(super) fn render(text: &str) -> Html {
     maud::html! { @for block in plain_blocks(text) { div.plain dir="auto" { (linkify(block)) } } }
 }
 
 /// Plain text with its web addresses as links. Each is its own label, so it shows where it leads.
-fn linkify(plain: &str) -> Markup {
+fn linkify(plain: &str) -> Html {
     let mut out = String::with_capacity(plain.len() + 256);
     for word in plain.split_inclusive(char::is_whitespace) {
         let url_start = ["https://", "http://"].iter().filter_map(|scheme| word.find(scheme)).min();
@@ -147,17 +148,19 @@ fn linkify(plain: &str) -> Markup {
             .trim_end_matches(['.', ',', ';', ':', '!', '?', ')', ']', '\''])
             .len();
         let (address, after) = address.split_at(address_end);
-        before.render_to(&mut out);
+        push_html(&mut out, before);
         match Url::parse(address).ok().filter(|url| url.host_str().is_some()) {
             Some(url) => {
-                maud::html! { a href=(url.as_str()) target="_blank" rel="noopener noreferrer" { (address) } }
-                    .render_to(&mut out)
+                let link = maud::html! {
+                    a href=(url.as_str()) target="_blank" rel="noopener noreferrer" { (address) }
+                };
+                push_html(&mut out, link);
             }
-            None => address.render_to(&mut out),
+            None => push_html(&mut out, address),
         }
-        after.render_to(&mut out);
+        push_html(&mut out, after);
     }
-    PreEscaped(out)
+    Html::from_already_escaped(out)
 }
 
 #[cfg(test)]

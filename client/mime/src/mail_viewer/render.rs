@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::html::HtmlFilter;
 use super::images_and_links::ImageAndLinkResolver;
@@ -16,7 +16,7 @@ pub const LETTER_STYLE: &str = include_str!("../../letter/letter.css");
 /// The rendered text of a mail, with its omissions and link targets.
 pub struct RenderedMail {
     /// An `article.letter` for each HTML part, and an `article.text` for each other block. `None` without any text.
-    pub body: Option<Markup>,
+    pub body: Option<Html>,
     pub omissions: BTreeSet<OmittedContent>,
     /// Where the links in HTML lead, whatever their text claims.
     pub links: Vec<String>,
@@ -55,7 +55,7 @@ impl MailStructure {
         filter: &mut HtmlFilter,
         resources: &mut ImageAndLinkResolver<'_>,
         texts: &dyn Texts,
-    ) -> Option<Markup> {
+    ) -> Option<Html> {
         let content = match block {
             BodyBlock::Html { source, message_index } => {
                 resources.message_index = *message_index;
@@ -83,7 +83,7 @@ impl MailStructure {
 
 impl DisplayedHeaders {
     /// Sender, recipients and date.
-    pub fn render(&self, texts: &dyn Texts) -> Markup {
+    pub fn render(&self, texts: &dyn Texts) -> Html {
         html! {
             dl {
                 @for (name, mailboxes) in [(texts.get("label-from"), &self.from), (texts.get("label-to"), &self.to), (texts.get("label-copy"), &self.cc)] {

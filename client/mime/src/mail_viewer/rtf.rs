@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use maud::Render as _;
-
+use crate::mail_viewer::push_html;
 use crate::mime::charset;
 
 /// What the dictionary starts with (MS-OXRTFCP §2.1.2.1).
@@ -249,11 +248,11 @@ impl Converter {
         if group.is_in_html_tag {
             self.html.push_str(text);
         } else if self.encapsulates_html {
-            text.render_to(&mut self.html);
+            push_html(&mut self.html, text);
         } else if !group.is_hidden {
             let tags = ["b", "i", "u", "s"].into_iter().zip(group.formats).filter(|(_, is_on)| *is_on);
             self.html.extend(tags.clone().flat_map(|(tag, _)| ["<", tag, ">"]));
-            text.render_to(&mut self.html);
+            push_html(&mut self.html, text);
             self.html.extend(tags.rev().flat_map(|(tag, _)| ["</", tag, ">"]));
         }
     }

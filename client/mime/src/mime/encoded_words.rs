@@ -1,6 +1,5 @@
 //! Encoded words (RFC 2047).
 
-use mail_parser::decoders::base64::base64_decode;
 use percent_encoding::percent_decode;
 
 use super::{charset, find};
@@ -70,7 +69,11 @@ fn decode_b(text: &[u8]) -> Option<Vec<u8>> {
     for run in text.split(|byte| *byte == b'=').filter(|run| !run.is_empty()) {
         let mut padded: Vec<u8> = run.iter().copied().filter(|byte| !b" \t".contains(byte)).collect();
         padded.resize(padded.len().next_multiple_of(4), b'=');
-        bytes.extend(base64_decode(&padded)?);
+        let (decoded, is_malformed) = mail_parser::Encoding::Base64.decode_checked(&padded);
+        if is_malformed {
+            return None;
+        }
+        bytes.extend_from_slice(&decoded);
     }
     Some(bytes)
 }

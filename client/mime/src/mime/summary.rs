@@ -2,6 +2,7 @@
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
+use digest_io::IoWrapper;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -69,11 +70,11 @@ fn list_files(
         pending.extend(parts.iter().rev());
         if entity.is_attachment() {
             mail.seek(SeekFrom::Start(body.start))?;
-            let (encoded, mut hash) = (mail.by_ref().take(body.end - body.start), Sha256::new());
+            let (encoded, mut hash) = (mail.by_ref().take(body.end - body.start), IoWrapper(Sha256::new()));
             let mut content = TransferDecoder::new(encoded, header.encoding().unwrap_or(Encoding::Plain));
             let bytes = io::copy(&mut content, &mut hash)?;
             let name = header.file_name(charset_hint);
-            files.push(ListedFile { name, bytes, sha256: hash.finalize().into() });
+            files.push(ListedFile { name, bytes, sha256: hash.0.finalize().into() });
         }
     }
     Ok(files)

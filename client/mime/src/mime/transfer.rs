@@ -1,15 +1,12 @@
 //! Decodes a part's transfer encoding (RFC 2045 §6) as it is read.
 //!
-//! Decoding is lenient: characters outside the base64 alphabet are skipped, and a line that is not valid
-//! quoted-printable is kept as it is. The decoding itself is `mail_parser`'s.
+//! Decoding is lenient: characters outside the base64 alphabet are skipped, and an invalid
+//! quoted-printable escape is kept as it is. The decoding itself is `mail_parser`'s.
 //!
 //! The SDK's `mail::body` can't be used here. It recovers a sealed part that relays have altered, so it ends base64 at
 //! anything that looks like a footer and rewrites line ends, which would change a sender's attachments.
 
 use std::io::{self, BufRead, BufReader, Read};
-
-use mail_parser::decoders::base64::base64_decode;
-use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 
 /// How many bytes are decoded in one go.
 const CHUNK_BYTES: u64 = 48 << 10;
@@ -76,7 +73,7 @@ impl<R: Read> TransferDecoder<R> {
                     if is_end { self.pending_input.len() } else { self.pending_input.len() / 4 * 4 };
                 let rest = self.pending_input.split_off(decodable_length);
                 let chunk = std::mem::replace(&mut self.pending_input, rest);
-                base64_decode(&chunk).unwrap_or_default()
+                mail_parser::Encoding::Base64.decode(&chunk).into_owned()
             }
             Encoding::QuotedPrintable | Encoding::Uuencode => {
                 if !is_end {
@@ -86,7 +83,7 @@ impl<R: Read> TransferDecoder<R> {
                 if self.encoding == Encoding::Uuencode {
                     uudecode(&chunk)
                 } else {
-                    quoted_printable_decode(&chunk).unwrap_or_else(|| decode_quoted_printable_lines(&chunk))
+                    mail_parser::Encoding::QuotedPrintable.decode(&chunk).into_owned()
                 }
             }
         };
@@ -165,11 +162,6 @@ impl DecodingIndex {
         io::copy(&mut decoder.by_ref().take(start - decoded_offset), &mut io::sink())?;
         Ok(decoder)
     }
-}
-
-fn decode_quoted_printable_lines(chunk: &[u8]) -> Vec<u8> {
-    let lines = chunk.split_inclusive(|byte| *byte == b'\n');
-    lines.flat_map(|line| quoted_printable_decode(line).unwrap_or_else(|| line.to_owned())).collect()
 }
 
 /// Decodes whole lines. `begin` and `end` lines are skipped because their first letter is not a valid length.

@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 use fairpost_common::text::printable;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use krilla::color::rgb;
-use krilla::configure::{Configuration, Validator};
+use krilla::configure::{Archival, ConfigurationBuilder};
 use krilla::embed::{AssociationKind, EmbeddedFile, MimeType};
 use krilla::geom::{PathBuilder, Point, Rect, Size, Transform};
 use krilla::image::Image;
@@ -14,8 +14,8 @@ use krilla::page::PageSettings;
 use krilla::paint::Fill;
 use krilla::surface::Surface;
 use krilla::tagging::{
-    ArtifactType, ContentTag, Identifier, ListNumbering, SpanTag, TableHeaderScope, Tag, TagGroup, TagKind,
-    TagTree,
+    Artifact, ArtifactType, ContentTag, Identifier, ListNumbering, SpanTag, TableHeaderScope, Tag, TagGroup,
+    TagKind, TagTree,
 };
 use krilla::text::{Font, TextDirection};
 use krilla::{Data, Document, SerializeSettings};
@@ -52,7 +52,7 @@ fn render(options: &Certificate<'_>, facts: &VerifiedFacts, files: &[Data]) -> R
         PageContentBuilder { facts, options, texts, zone: options.time_zone.cloned().unwrap_or_default() };
     // The date comes from the proof, so that the same proof always produces the same file.
     let date = date(facts.verdict.map(|(_, time)| time).or(facts.posted_at).unwrap_or(facts.created_at));
-    let mut document = conforming_to(Validator::A3_A);
+    let mut document = conforming_to(Archival::A3_A)?;
     document.set_metadata(
         Metadata::new()
             .title(printable(&format!("{}: {}", texts.get("title"), content.heading())))
@@ -116,9 +116,10 @@ fn render(options: &Certificate<'_>, facts: &VerifiedFacts, files: &[Data]) -> R
     document.finish().map_err(|error| document_error(&format!("{error:?}")))
 }
 
-fn conforming_to(validator: Validator) -> Document {
-    let configuration = Configuration::new_with_validator(validator);
-    Document::new_with(SerializeSettings { configuration, ..SerializeSettings::default() })
+fn conforming_to(standard: Archival) -> Result<Document, Error> {
+    let configuration = ConfigurationBuilder::new().with_archival_validator(standard).finish();
+    let configuration = configuration.map_err(|error| document_error(&format!("{error:?}")))?;
+    Ok(Document::new_with(SerializeSettings { configuration, ..SerializeSettings::default() }))
 }
 
 /// Whether an image decodes, and PDF/A-3 allows it.
@@ -135,7 +136,7 @@ pub(super) fn can_embed_font(font: &Font, sample: &str) -> bool {
 }
 
 fn conforms_to_pdf_a(draw: impl FnOnce(&mut Surface<'_>)) -> bool {
-    let mut document = conforming_to(Validator::A3_B);
+    let Ok(mut document) = conforming_to(Archival::A3_B) else { return false };
     document.set_metadata(Metadata::new().creation_date(date(Timestamp::EPOCH)));
     draw(&mut document.start_page().surface());
     document.finish().is_ok()
@@ -221,7 +222,7 @@ struct Canvas<'c> {
 
 impl Canvas<'_> {
     fn draw_background(&mut self, layout: &Layout, page: usize, header_band_color: Option<[u8; 3]>) {
-        self.surface.start_tagged(ContentTag::Artifact(ArtifactType::Other));
+        self.surface.start_tagged(ContentTag::Artifact(Artifact::with_kind(ArtifactType::Other)));
         if let Some(color) = header_band_color {
             self.fill([[0.0, 0.0, PAGE_SIZE.0, 12.0]], color);
         }
@@ -240,7 +241,7 @@ impl Canvas<'_> {
     }
 
     fn draw_footer(&mut self, text: &str) {
-        self.surface.start_tagged(ContentTag::Artifact(ArtifactType::Footer));
+        self.surface.start_tagged(ContentTag::Artifact(Artifact::with_kind(ArtifactType::Footer)));
         for line in self.fonts.regular.wrap(text, 8.0, PAGE_SIZE.0 - 2.0 * MARGIN, 1).into_iter().take(1) {
             self.draw_text(Point::from_xy(MARGIN, PAGE_SIZE.1 - 30.0), &line, 8.0, false, TextColor::Faint);
         }

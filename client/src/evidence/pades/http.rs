@@ -15,6 +15,16 @@ const MAX_RESPONSE_BYTES: usize = 4 << 20;
 #[derive(Clone)]
 pub(super) struct HttpClient(reqwest::Client);
 
+/// The start of an HTTP client that trusts the system's CAs. reqwest's own TLS setup needs a process-wide crypto
+/// provider, which a library must not install, and fails on a machine without CAs, even for plain HTTP.
+pub fn client_builder() -> reqwest::ClientBuilder {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let mut tls = fairpost_api::tls::web_pki_client_config(roots);
+    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    reqwest::Client::builder().tls_backend_preconfigured(tls)
+}
+
 pub(super) fn parse_url(text: &str) -> Option<Url> {
     Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
 }
@@ -26,11 +36,11 @@ pub(super) fn describe(service: &str, url: &Url) -> String {
 
 impl HttpClient {
     pub(super) fn new() -> Result<Self, Error> {
-        Self::build(reqwest::Client::builder())
+        Self::build(client_builder())
     }
 
     pub(super) fn without_proxy() -> Result<Self, Error> {
-        Self::build(reqwest::Client::builder().no_proxy())
+        Self::build(client_builder().no_proxy())
     }
 
     fn build(builder: reqwest::ClientBuilder) -> Result<Self, Error> {

@@ -24,7 +24,7 @@ mod field;
 #[cfg(test)]
 mod fuzzing;
 mod generate;
-mod http;
+pub(crate) mod http;
 mod lifetime;
 mod path;
 mod pdf;

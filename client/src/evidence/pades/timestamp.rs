@@ -7,6 +7,9 @@ use openssl::cms::CmsContentInfo;
 use reqwest::Url;
 
 use super::cms::{self, VerifiedSignature, VerifyError};
+use fairpost_proto::os_rng;
+use rand::RngExt as _;
+
 use super::der::{self, Element, NULL, elements, sequence};
 use super::http::{self, HttpClient};
 use super::{Error, algorithm, x509};
@@ -42,7 +45,7 @@ pub(super) async fn fetch(
     policy: Option<&[u8]>,
     message: &[u8],
 ) -> Result<TimestampToken, Error> {
-    let nonce = der::integer(&rand::random::<[u8; 8]>());
+    let nonce = der::integer(&os_rng().random::<[u8; 8]>());
     let requested_at = crate::now();
     let mut response = Vec::new();
     for hash in [Hash::Sha256, Hash::Sha512, Hash::Sha384] {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 
 use super::line_reader::Lines;
 use super::private_headers;
@@ -139,7 +139,7 @@ impl Header {
                 })
             });
         }
-        let encoding = parsed.content_transfer_encoding().unwrap_or_default().trim();
+        let encoding = parsed.root_part().content_transfer_encoding().unwrap_or_default().trim();
         let is_encoded =
             ["base64", "quoted-printable"].iter().any(|name| name.eq_ignore_ascii_case(encoding));
         let is_mail =
@@ -197,8 +197,8 @@ impl FieldBuffer {
     }
 }
 
-fn addresses(field: &mail_parser::Address<'_>) -> Vec<String> {
-    field.iter().filter_map(|mailbox| mailbox.address.as_deref()).map(str::to_owned).collect()
+fn addresses(field: mail_parser::AddressList<'_>) -> Vec<String> {
+    field.mailboxes().filter_map(|mailbox| mailbox.address()).map(str::to_owned).collect()
 }
 
 /// The name of the field that a line begins (RFC 5322, sections 2.2 and 4.5).

@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 use proptest::prelude::*;
 
 use super::simulated_relay_edits::{
@@ -95,11 +95,11 @@ fn another_parser_reads_the_mail_in_the_same_way() {
     assert_eq!(parsed.to().and_then(|to| to.first()?.address()), Some("bob@example.net"));
     assert_eq!(parsed.message_id(), Some("one@example.org"));
     assert_eq!(parsed.date().map(|date| date.to_timestamp()), Some(1_795_391_999));
-    assert_eq!((parsed.text_body_count(), parsed.html_body_count(), parsed.attachment_count()), (1, 1, 1));
-    let attachment = parsed.attachment(0).unwrap();
+    assert_eq!((parsed.text_body().len(), parsed.html_body().len(), parsed.attachments().len()), (1, 1, 1));
+    let attachment = parsed.attachments().next().unwrap();
     assert_eq!(attachment.attachment_name(), Some("message.fairpost"));
     assert!(attachment.is_content_type("application", "vnd.fairpost.sealed+cose"));
-    assert!(attachment.contents() == sealed_part());
+    assert!(attachment.decoded() == sealed_part());
     let text = parsed.body_text(0).unwrap();
     for expected in [
         "Only you and its sender can read it",

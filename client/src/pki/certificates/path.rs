@@ -134,7 +134,7 @@ impl<'s> PathSearch<'s> {
             }
             _ if is_complete => self.keep_if_better(CertificatePath {
                 chain,
-                unverified_issuer: Some(issuer).filter(|_| !is_issuer_verified),
+                unverified_issuer: (!is_issuer_verified).then_some(issuer),
             }),
             _ => {}
         }

@@ -43,10 +43,7 @@ fn mechanisms(scheme: Scheme, hash: Hash, message: &[u8]) -> Vec<(Mechanism<'sta
                 ]),
                 s_len: std::ffi::c_ulong::from(salt).into(),
             };
-            // Rust 1.89 does not infer this type.
-            let pss_mechanisms: [fn(_) -> _; 3] =
-                [M::Sha256RsaPkcsPss, M::Sha384RsaPkcsPss, M::Sha512RsaPkcsPss];
-            let hashing = hash.select(pss_mechanisms);
+            let hashing = hash.select([M::Sha256RsaPkcsPss, M::Sha384RsaPkcsPss, M::Sha512RsaPkcsPss]);
             vec![(hashing(parameters), message), (M::RsaPkcsPss(parameters), digest)]
         }
     }

@@ -164,7 +164,7 @@ fn invalid_response_error() -> Status {
 /// Puts the members with the most past epochs first, in random order. A Byzantine member can claim no more than all of
 /// them, so it cannot get ahead of an honest member with the whole history.
 fn order_by_history(peers: &mut [Peer], current_epoch: u32) {
-    peers.shuffle(&mut rand::thread_rng());
+    peers.shuffle(&mut rand::rng());
     peers.sort_by_key(|peer| {
         let stored_epochs = (0..current_epoch).filter_map(|epoch| peer.holding(epoch));
         let stored_epochs = stored_epochs

@@ -349,7 +349,7 @@ async fn assert_catches_up_over(link: SlowLink, is_purged: bool) {
     cluster.start_node(follower).await;
     // Meanwhile the others commit entries faster than a message crosses the link.
     let load = async {
-        for number in 0.. {
+        for number in 0..=u64::MAX {
             cluster.propose(&format!("more {number}")).await;
             tokio::time::sleep(options(1).heartbeat / 2).await;
         }

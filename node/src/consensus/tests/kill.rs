@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader as _};
-use rand::Rng as _;
 
 use super::mocks::{Disk, fixed_clock, open};
 use crate::consensus::LogRetention;
@@ -56,7 +55,7 @@ async fn write_until_killed(folder: &Path) {
         std::io::stdout().flush().unwrap();
     };
     loop {
-        let count = rand::thread_rng().gen_range(1..4);
+        let count = rand::random_range(1..4);
         log.blocking_append((next..next + count).map(entry)).await.unwrap();
         next += count;
         report("entry", next - 1);
@@ -94,10 +93,10 @@ async fn acknowledged_log_writes_survive_a_kill() {
             ack_count += usize::from(line.starts_with("acknowledged"));
             ack_count
         };
-        let acks_before_kill = rand::thread_rng().gen_range(1..12);
+        let acks_before_kill = rand::random_range(1..12);
         let reached = lines.by_ref().any(|line| parse_line(&line) >= acks_before_kill);
         assert!(reached, "round {round}: the child exited before it was killed");
-        thread::sleep(Duration::from_micros(rand::thread_rng().gen_range(0..4000)));
+        thread::sleep(Duration::from_micros(rand::random_range(0..4000)));
         child.kill().unwrap();
         lines.for_each(|line| _ = parse_line(&line));
         child.wait().unwrap();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use openraft::CommittedLeaderId;
 use parking_lot::Mutex;
-use rand::RngCore as _;
+use rand::Rng as _;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -72,7 +72,7 @@ async fn a_log_that_is_too_large_is_purged_and_its_space_given_back() {
     server.handle.initialize(members(1)).await.unwrap();
     for number in 0..80_u32 {
         let mut proposal = vec![0; 256 << 10];
-        rand::thread_rng().fill_bytes(&mut proposal);
+        rand::rng().fill_bytes(&mut proposal);
         propose(&[&server], [&number.to_be_bytes()[..], &proposal].concat().into()).await;
     }
     let log = folder.path().join("log");

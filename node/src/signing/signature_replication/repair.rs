@@ -48,7 +48,7 @@ const TURN_DURATION: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The backoff from which an exchange gets a driver: after four failed attempts.
 const DRIVER_BACKOFF: Duration = Duration::from_secs(16);
-const SCANS_PER_WATERMARK: u32 = 10;
+const SCANS_PER_WATERMARK: u64 = 10;
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -120,7 +120,7 @@ impl MissingSignatureScanner {
 
     /// Scans periodically until the future is dropped.
     pub(super) async fn run(mut self) {
-        for scan_count in 1_u32.. {
+        for scan_count in 1..=u64::MAX {
             sleep_until(ticker::next(SCAN_INTERVAL)).await;
             let scan_and_repair = async {
                 self.scan().await?;

@@ -15,11 +15,11 @@ use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::log_entry::ClientCommand;
+use fairpost_proto::os_rng;
 use fairpost_proto::request::Method;
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::QuorumCertificate;
-use rand::rngs::OsRng;
 
 /// Verifies each token once, since several members usually send the same one.
 #[derive(Default)]
@@ -32,7 +32,7 @@ impl TokenVerifier {
         let is_valid = match &tokens[..] {
             [] => true,
             [(message, token)] => view.public_key().verify(message, token).is_ok(),
-            batch => view.public_key().verify_batch(batch, &mut OsRng),
+            batch => view.public_key().verify_batch(batch, &mut os_rng()),
         };
         if is_valid {
             verified_tokens.extend(tokens);

@@ -5,8 +5,8 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::vote::Vote;
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
 use super::disabled_rules::DisabledSafetyRule;
 use super::{BYZANTINE, Run};
@@ -22,23 +22,24 @@ impl Run<'_> {
         let max_offset =
             *[0, 15_000, 80_000, 80_000, 1_500_000, 4_000_000, i64::MAX].choose(&mut self.random).unwrap();
         let millis =
-            self.time().millis().saturating_add_signed(self.random.gen_range(-max_offset..=max_offset));
+            self.time().millis().saturating_add_signed(self.random.random_range(-max_offset..=max_offset));
         Timestamp::from_millis(millis).unwrap_or(Timestamp::MAX)
     }
 
     pub(super) fn any_round(&mut self) -> VotingRound {
-        let round = [1, 2, 2, 3, self.random.gen_range(1..8), self.random.gen_range(1..u32::MAX), u32::MAX];
+        let round =
+            [1, 2, 2, 3, self.random.random_range(1..8), self.random.random_range(1..u32::MAX), u32::MAX];
         VotingRound::new(*round.choose(&mut self.random).unwrap()).unwrap()
     }
 
     /// The Byzantine reply to `member`'s rollback check: nothing, any of its votes, or a forgery.
     pub(super) fn any_signature(&mut self, member: usize) -> Option<Vec<u8>> {
-        let (world, sequence) = (&self.inputs.world, self.random.gen_range(0..=self.logs.size(0).0));
+        let (world, sequence) = (&self.inputs.world, self.random.random_range(0..=self.logs.size(0).0));
         let vote = &self.network.votes_on(sequence).find(|(author, _)| *author == member)?.1.vote;
-        if self.random.gen_bool(0.8) {
+        if self.random.random_bool(0.8) {
             return Some(vote.bytes().to_vec());
         }
-        let later = Vote { number: self.random.gen_range(1..1 << 40), ..*vote.payload() };
+        let later = Vote { number: self.random.random_range(1..1 << 40), ..*vote.payload() };
         Some(Signed::sign(later, world.key(member), &world.identities[BYZANTINE]).bytes().to_vec())
     }
 
@@ -64,8 +65,8 @@ impl Run<'_> {
     /// Offers a snapshot of either branch, which the Byzantine member signs and confirms.
     pub(super) fn offer_snapshot(&mut self, member: usize) {
         let (storage, world) = (self.members[member].storage.clone(), &self.inputs.world);
-        let branch = self.random.gen_range(0..=usize::from(self.faults.fork));
-        let sequence = storage.last_applied() + self.random.gen_range(1..4);
+        let branch = self.random.random_range(0..=usize::from(self.faults.fork));
+        let sequence = storage.last_applied() + self.random.random_range(1..4);
         let Some(block) = self.logs.block(branch, sequence) else { return };
         let root = |branch, sequence| self.logs.block(branch, sequence).as_ref().map(MerkleRootAtEntry::from);
         let is_fork = (1..=storage.last_applied())

@@ -38,8 +38,8 @@ use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::vote::QuorumCertificate;
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use self::direct::DirectState;
@@ -117,7 +117,7 @@ impl<'s> Run<'s> {
         let members = (0..member_count).map(|index| {
             // Member 2's clock may be off by more than the permitted skew.
             let max_offset = if index == 2 { 2 * skew } else { skew / 3 };
-            let offset = random.gen_range(-max_offset..=max_offset);
+            let offset = random.random_range(-max_offset..=max_offset);
             let branch = usize::from(faults.fork && index % 2 == 1);
             HonestMember::new(&inputs.world, &logs, index, branch, offset, start, faults.disabled_rule)
         });
@@ -151,9 +151,9 @@ impl<'s> Run<'s> {
     /// Plays this many random events.
     fn play(&mut self, events: usize) {
         for _ in 0..events {
-            self.clock += self.random.gen_range(0..60);
-            let member = self.random.gen_range(0..MEMBERS);
-            match self.random.gen_range(0..100) {
+            self.clock += self.random.random_range(0..60);
+            let member = self.random.random_range(0..MEMBERS);
+            match self.random.random_range(0..100) {
                 0..8 => self.order_commands(),
                 8..32 => self.work(member),
                 32..66 => self.deliver(),
@@ -163,8 +163,8 @@ impl<'s> Run<'s> {
                 84..87 => self.restart(member),
                 87..89 if self.faults.fork => self.switch_branch(member),
                 89..94 if self.faults.byzantine => self.send_byzantine_votes(),
-                94 => self.clock += self.random.gen_range(0..2_000),
-                95 if self.random.gen_bool(0.2) => self.clock += (LIFETIME + 30) * 1000,
+                94 => self.clock += self.random.random_range(0..2_000),
+                95 if self.random.random_bool(0.2) => self.clock += (LIFETIME + 30) * 1000,
                 _ => self.run_maintenance(member),
             }
         }
@@ -172,16 +172,16 @@ impl<'s> Run<'s> {
 
     /// The leader appends a few random commands, to all branches or to one.
     fn order_commands(&mut self) {
-        let count = self.random.gen_range(1..4.max(self.inputs.mail_count / 8));
+        let count = self.random.random_range(1..4.max(self.inputs.mail_count / 8));
         let commands: Vec<Command> = (0..count)
             .map(|_| {
-                let number = self.random.gen_range(1..=self.inputs.mail_count);
+                let number = self.random.random_range(1..=self.inputs.mail_count);
                 let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
                 self.inputs.commands[&(number, verdict)].clone().into()
             })
             .collect();
         let only_branch =
-            (self.faults.fork && self.random.gen_bool(0.7)).then(|| self.random.gen_range(0..2));
+            (self.faults.fork && self.random.random_bool(0.7)).then(|| self.random.random_range(0..2));
         self.append(only_branch, &commands);
     }
 
@@ -206,8 +206,8 @@ impl<'s> Run<'s> {
     /// A member applies entries, votes, and syncs its choices, unless it crashes on the way.
     fn work(&mut self, member: usize) {
         if !self.is_byzantine(member) {
-            let crash = self.random.gen_bool(0.04).then(|| self.random.gen_range(0..4));
-            let (clock, max_entries) = (self.clock, self.random.gen_range(1..4));
+            let crash = self.random.random_bool(0.04).then(|| self.random.random_range(0..4));
+            let (clock, max_entries) = (self.clock, self.random.random_range(1..4));
             self.members[member].work(clock, max_entries, crash, &mut self.network);
         }
     }
@@ -219,11 +219,11 @@ impl<'s> Run<'s> {
 
     /// Delivers, drops or duplicates a random message.
     fn deliver(&mut self) {
-        let Some(index) = self.network.len().checked_sub(1).map(|last| self.random.gen_range(0..=last))
+        let Some(index) = self.network.len().checked_sub(1).map(|last| self.random.random_range(0..=last))
         else {
             return;
         };
-        let roll = self.random.gen_range(0..20);
+        let roll = self.random.random_range(0..20);
         let message = if roll < 2 { self.network.copy(index) } else { self.network.take(index) };
         if roll < 18 {
             self.deliver_message(message);
@@ -240,13 +240,13 @@ impl<'s> Run<'s> {
     fn ask_for_shares(&mut self) {
         let exchange = *self.inputs.exchanges.choose(&mut self.random).unwrap();
         for member in 0..MEMBERS {
-            if self.random.gen_bool(0.7) {
+            if self.random.random_bool(0.7) {
                 self.ask_for_share(member, &exchange);
             }
         }
         let Some(verdict) = self.token(&exchange) else { return };
         for member in 0..MEMBERS {
-            if self.random.gen_bool(0.5) {
+            if self.random.random_bool(0.5) {
                 self.members[member].store_token(&exchange, verdict);
             }
         }
@@ -277,9 +277,9 @@ impl<'s> Run<'s> {
     /// Collects statements for a random exchange's next round, and orders them if they determine a leaf. Some members
     /// are unreachable, and some crash.
     fn open_round(&mut self) {
-        let number = self.random.gen_range(1..=self.inputs.mail_count);
-        let branch = if self.faults.fork { self.random.gen_range(0..2) } else { 0 };
-        let mut queried_members: Vec<usize> = (0..MEMBERS).filter(|_| self.random.gen_bool(0.8)).collect();
+        let number = self.random.random_range(1..=self.inputs.mail_count);
+        let branch = if self.faults.fork { self.random.random_range(0..2) } else { 0 };
+        let mut queried_members: Vec<usize> = (0..MEMBERS).filter(|_| self.random.random_bool(0.8)).collect();
         queried_members.shuffle(&mut self.random);
         self.try_open_round(number, branch, &queried_members, 0.05);
     }
@@ -298,14 +298,16 @@ impl<'s> Run<'s> {
         let (mut collected, clock) = (CollectedPaxosPromises::default(), self.clock);
         for member in queried_members {
             let answer = if self.is_byzantine(*member) {
-                let (receipt, clock) = (self.random.gen_bool(0.5).then(|| self.any_time()), self.any_time());
+                let (receipt, clock) =
+                    (self.random.random_bool(0.5).then(|| self.any_time()), self.any_time());
                 let (certificate, evidence) = std::mem::take(&mut self.false_claims);
                 let lie = world.statement(*member, (number, round.get()), clock, |lie| {
                     (lie.exchange, lie.receipt, lie.certificate) = (exchange, receipt, certificate);
                 });
                 NewVotingRoundReply { statement: lie, evidence }
             } else {
-                let crash = self.random.gen_bool(crash_probability).then(|| self.random.gen_range(0..2));
+                let crash =
+                    self.random.random_bool(crash_probability).then(|| self.random.random_range(0..2));
                 let statement =
                     self.members[*member].give_statement(clock, &exchange, round, crash, &mut self.network);
                 let Some(statement) = statement else { continue };
@@ -331,7 +333,7 @@ impl<'s> Run<'s> {
         };
         // A Byzantine leader may keep the promises, and drop the command.
         let is_dropped = queried_members.first().is_some_and(|leader| self.is_byzantine(*leader))
-            && self.random.gen_bool(0.2);
+            && self.random.random_bool(0.2);
         if let Some((opening, _)) = opening.filter(|_| !is_dropped) {
             let only_branch = self.faults.fork.then_some(branch);
             self.append(only_branch, &[Command::Round(opening)]);
@@ -339,7 +341,7 @@ impl<'s> Run<'s> {
     }
 
     fn see_receipt(&mut self, member: usize) {
-        let number = self.random.gen_range(1..=self.inputs.mail_count);
+        let number = self.random.random_range(1..=self.inputs.mail_count);
         let exchange = self.inputs.exchanges[usize::from(number) - 1];
         let command = &self.inputs.commands[&(number, Verdict::Released)];
         self.members[member].see_receipt(self.clock, &exchange, command);
@@ -355,14 +357,14 @@ impl<'s> Run<'s> {
         let may_roll_back = !self.faults.byzantine
             && !self.faults.fork
             && !self.members[member].has_delivered_vote_above(last_known_number, &self.network);
-        let roll_back = member == 1 && may_roll_back && self.random.gen_bool(0.2);
+        let roll_back = member == 1 && may_roll_back && self.random.random_bool(0.2);
         if roll_back {
             self.network.forget(member, last_known_number.max(self.members[member].old_disk_number()));
         }
         self.members[member].restart(self.clock, roll_back, &mut self.network);
         self.restart_drivers(member);
         // The member signs nothing before its rollback check.
-        if self.random.gen_bool(0.5) {
+        if self.random.random_bool(0.5) {
             self.answer_rollback_check(member);
         }
     }
@@ -408,15 +410,15 @@ impl<'s> Run<'s> {
 
     /// Sends one member Byzantine votes and acknowledgements for random entries of any branch.
     fn send_byzantine_votes(&mut self) {
-        let to = self.random.gen_range(0..BYZANTINE);
+        let to = self.random.random_range(0..BYZANTINE);
         for (block, leaves) in self.logs.recent_full_ballots() {
-            if self.random.gen_bool(0.3) {
+            if self.random.random_bool(0.3) {
                 let vote = self.inputs.world.ballot(BYZANTINE, &block, &leaves, 1);
                 self.network.send(BYZANTINE, to, &InFlightMessage::vote(vote));
             }
         }
         for leaf in self.logs.later_round_leaves() {
-            if self.random.gen_bool(0.3) {
+            if self.random.random_bool(0.3) {
                 let acknowledgement = self.inputs.world.acknowledgement(BYZANTINE, &leaf, |_| {});
                 self.network.send(BYZANTINE, to, &InFlightMessage::acknowledgement(acknowledgement));
             }

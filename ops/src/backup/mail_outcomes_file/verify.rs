@@ -5,8 +5,8 @@ use std::path::Path;
 use fairpost::now;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{PendingSignatures, VerdictRecord};
+use fairpost_proto::os_rng;
 use fairpost_proto::trust::Trust;
-use rand::rngs::OsRng;
 
 use super::super::Error;
 use super::{Reader, damaged_file_error};
@@ -96,7 +96,7 @@ pub(crate) fn verify_batch(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec
             checked.map_err(|problem| format!("the record of mail {exchange} is invalid: {problem}"))?;
         tokens.add(0, 0, exchange, record.leaf.verdict, token);
     }
-    match tokens.verify(&mut OsRng).first() {
+    match tokens.verify(&mut os_rng()).first() {
         Some(invalid_token) => Err(format!(
             "exchange {}: the threshold signature (token) on this mail's outcome is not the cluster's",
             invalid_token.exchange

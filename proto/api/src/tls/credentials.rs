@@ -138,7 +138,7 @@ impl Credentials {
     /// When the certificate expires; `None` if that cannot be parsed.
     pub fn not_after(&self) -> Option<Timestamp> {
         let certificate = x509_cert::Certificate::from_der(&self.certificate).ok()?;
-        let expires = certificate.tbs_certificate.validity.not_after.to_unix_duration();
+        let expires = certificate.tbs_certificate().validity().not_after.to_unix_duration();
         Timestamp::from_seconds(expires.as_secs())
     }
 

@@ -50,7 +50,7 @@ pub use channel::{
     connect_to_any, server_certificate,
 };
 pub use concurrency::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, ConnectionCounts};
-pub use config::{ExpectedPeer, client_config, server_config};
+pub use config::{ExpectedPeer, client_config, server_config, web_pki_client_config};
 pub use connection::{Connection, InFlightRequestGuard};
 pub use credentials::{Credentials, CredentialsError};
 pub use http_proxy::HttpProxy;

@@ -14,7 +14,7 @@ use x509_cert::der::{self, AnyRef, Decode, Reader as _, SliceReader, Tag, TagNum
 const MAX_BYTES: usize = 8 * 1024;
 
 /// The certificate field that holds the extensions (RFC 5280 §4.1).
-const EXTENSIONS_TAG: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber::N3 };
+const EXTENSIONS_TAG: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
 
 /// What is wrong with a certificate.
 #[derive(Debug, thiserror::Error)]

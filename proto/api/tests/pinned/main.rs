@@ -27,7 +27,6 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId, Timestamp};
 use fairpost_proto::tls_key_binding::{self, TlsKeyBinding};
 use rcgen::{CertificateParams, CustomExtension, KeyPair, PublicKeyData as _};
-use rustls::crypto::ring;
 use rustls::server::ResolvesServerCert;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, HandshakeKind, NamedGroup, ServerConfig};
@@ -138,7 +137,8 @@ fn certified_key(bind: impl FnOnce(KeyId) -> Option<Signed<TlsKeyBinding>>) -> C
     }
     let certificate = parameters.self_signed(&key).unwrap().der().clone();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
-    CertifiedKey::from_der(vec![certificate], key, &ring::default_provider()).unwrap()
+    let config = fairpost_api::tls::web_pki_client_config(rustls::RootCertStore::empty());
+    CertifiedKey::from_der(vec![certificate], key, config.crypto_provider()).unwrap()
 }
 
 /// A binding in `MEMBER`'s name, signed by `OTHER`.

@@ -1,7 +1,7 @@
 //! What one member does in a ceremony.
 
 use ed25519_dalek::SigningKey;
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 use zeroize::Zeroizing;
 
 use super::attempt::{Attempt, LoggedDealing};
@@ -110,7 +110,7 @@ impl Ceremony {
     /// # Errors
     ///
     /// [`MemberError`]: the member can't continue in this attempt, and sends no more messages in it.
-    pub fn next<R: RngCore + CryptoRng>(
+    pub fn next<R: CryptoRng>(
         &self,
         identity: &SigningKey,
         secrets: Option<&MemberSecrets>,
@@ -121,7 +121,7 @@ impl Ceremony {
 
     /// Returns what the member must store and send next. `old_share` is its key share before a resharing. Fails if its
     /// secrets are missing (`Nothing`), or don't match the logged begin message (`Begin`) or join message (`Other`).
-    pub(super) fn next_actions<R: RngCore + CryptoRng>(
+    pub(super) fn next_actions<R: CryptoRng>(
         &self,
         identity: &SigningKey,
         old_share: Option<&KeyShare>,

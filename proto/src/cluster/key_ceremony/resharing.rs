@@ -36,7 +36,7 @@
 //!   `a_member_that_lost_its_share_gets_a_new_one`).
 
 use ed25519_dalek::SigningKey;
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 
 use super::attempt::LoggedDealing;
 use super::plan::{DealtSecret, GeneratedKey, KeyGenerationPlan, new_share_proof_message};
@@ -91,7 +91,7 @@ impl Resharing {
     /// # Errors
     ///
     /// [`MemberError`]: the member can't continue in this attempt, and sends no more messages in it.
-    pub fn next<R: RngCore + CryptoRng>(
+    pub fn next<R: CryptoRng>(
         &self,
         identity: &SigningKey,
         share: Option<&KeyShare>,

@@ -1,9 +1,11 @@
 //! The secrets that a member stores on disk while a ceremony runs, and what is derived from them.
 
+use std::convert::Infallible;
+
 use std::collections::BTreeMap;
 
 use hmac::{Hmac, Mac as _};
-use rand::{CryptoRng, RngCore};
+use rand::{CryptoRng, TryCryptoRng, TryRng};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
@@ -49,11 +51,7 @@ pub struct MemberSecrets {
 }
 
 impl MemberSecrets {
-    pub(super) fn new<R: RngCore + CryptoRng>(
-        is_resharing: bool,
-        context: &AttemptContext,
-        rng: &mut R,
-    ) -> Self {
+    pub(super) fn new<R: CryptoRng>(is_resharing: bool, context: &AttemptContext, rng: &mut R) -> Self {
         let mut seed = Zeroizing::new([0; 32]);
         rng.fill_bytes(&mut *seed);
         let (attempt, begin_message_digest, sent_messages) =
@@ -223,20 +221,22 @@ fn mac(key: &[u8; 32], parts: &[&[u8]]) -> [u8; 32] {
     mac.finalize().into_bytes().into()
 }
 
-impl RngCore for SeededRng {
-    fn next_u32(&mut self) -> u32 {
+impl TryRng for SeededRng {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
         let mut bytes = [0; 4];
-        self.fill_bytes(&mut bytes);
-        u32::from_be_bytes(bytes)
+        self.try_fill_bytes(&mut bytes)?;
+        Ok(u32::from_be_bytes(bytes))
     }
 
-    fn next_u64(&mut self) -> u64 {
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
         let mut bytes = [0; 8];
-        self.fill_bytes(&mut bytes);
-        u64::from_be_bytes(bytes)
+        self.try_fill_bytes(&mut bytes)?;
+        Ok(u64::from_be_bytes(bytes))
     }
 
-    fn fill_bytes(&mut self, dest: &mut [u8]) {
+    fn try_fill_bytes(&mut self, dest: &mut [u8]) -> Result<(), Infallible> {
         for byte in dest {
             if self.used_bytes == self.block.len() {
                 self.block = Zeroizing::new(mac(&self.key, &[&self.counter.to_be_bytes()]));
@@ -245,18 +245,16 @@ impl RngCore for SeededRng {
             *byte = self.block.get(self.used_bytes).copied().unwrap_or_default();
             self.used_bytes += 1;
         }
-    }
-
-    fn try_fill_bytes(&mut self, dest: &mut [u8]) -> Result<(), rand::Error> {
-        self.fill_bytes(dest);
         Ok(())
     }
 }
 
-impl CryptoRng for SeededRng {}
+impl TryCryptoRng for SeededRng {}
 
 #[cfg(test)]
 mod tests {
+    use rand::Rng as _;
+
     use super::*;
 
     #[test]

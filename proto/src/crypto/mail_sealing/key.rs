@@ -6,7 +6,7 @@ use hpke::aead::ChaCha20Poly1305;
 use hpke::kdf::HkdfSha256;
 use hpke::kem::X25519HkdfSha256;
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
@@ -26,7 +26,7 @@ pub struct SealingKey(StaticSecret);
 
 impl SealingKey {
     /// A fresh key.
-    pub fn generate<R: RngCore + CryptoRng>(rng: &mut R) -> Self {
+    pub fn generate<R: CryptoRng>(rng: &mut R) -> Self {
         let mut bytes = Zeroizing::new([0; 32]);
         rng.fill_bytes(&mut *bytes);
         Self::from_bytes(&bytes)
@@ -100,7 +100,7 @@ impl SealingPublicKey {
     }
 
     /// Encrypts a copy of `lock` to this key, bound to this exchange.
-    pub(super) fn seal<R: RngCore + CryptoRng>(
+    pub(super) fn seal<R: CryptoRng>(
         &self,
         exchange: ExchangeId,
         lock: &EncryptedFileKey,
@@ -111,7 +111,7 @@ impl SealingPublicKey {
 
     /// Seals to this key with this `info`: the encapsulated key, 32 bytes, and the ciphertext, 16 bytes longer than
     /// what is sealed.
-    pub(crate) fn hpke_seal<R: RngCore + CryptoRng>(
+    pub(crate) fn hpke_seal<R: CryptoRng>(
         &self,
         info: &[u8],
         plaintext: &[u8],
@@ -119,11 +119,10 @@ impl SealingPublicKey {
     ) -> Result<Vec<u8>, Error> {
         let encrypt_error = |error: hpke::HpkeError| Error::Encrypt(error.to_string());
         let key = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&self.0).map_err(encrypt_error)?;
-        let (encapsulated, ciphertext) = hpke::single_shot_seal::<
+        let (encapsulated, ciphertext) = hpke::single_shot_seal_with_rng::<
             ChaCha20Poly1305,
             HkdfSha256,
             X25519HkdfSha256,
-            _,
         >(&OpModeS::Base, &key, info, plaintext, &[], rng)
         .map_err(encrypt_error)?;
         Ok([encapsulated.to_bytes().as_slice(), &ciphertext].concat())

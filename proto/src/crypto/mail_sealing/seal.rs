@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use std::io::{self, Read, Write};
 use std::iter;
 
+use crate::crypto::os_rng;
 use age::{EncryptError, Encryptor, Recipient};
 use age_core::format::{FileKey, Stanza};
 use age_core::secrecy::ExposeSecret as _;
-use rand::rngs::OsRng;
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 use zeroize::Zeroizing;
 
 use super::{Error, SealingPublicKey, age_stanza, for_each_chunk};
@@ -26,7 +26,7 @@ impl Salt {
     pub const SIZE: usize = 32;
 
     /// A fresh salt.
-    pub fn generate<R: RngCore + CryptoRng>(rng: &mut R) -> Self {
+    pub fn generate<R: CryptoRng>(rng: &mut R) -> Self {
         let mut bytes = Zeroizing::new([0; Self::SIZE]);
         rng.fill_bytes(&mut *bytes);
         Self(bytes)
@@ -144,12 +144,12 @@ impl Recipient for HeaderMaker<'_> {
     fn wrap_file_key(&self, file_key: &FileKey) -> Result<(Vec<Stanza>, HashSet<String>), EncryptError> {
         let SealParameters { cluster, key, exchange, access } = self.parameters;
         let message = Message::released(*cluster, *exchange);
-        let lock = key_encryption::lock(key, &message, file_key.expose_secret(), &mut OsRng);
+        let lock = key_encryption::lock(key, &message, file_key.expose_secret(), &mut os_rng());
         let header = match access {
             DecryptionPolicy::Cmp1 => age_stanza::cmp1_header(*exchange, &lock),
             DecryptionPolicy::Cmp2 { recipient, sender } => {
                 let copies: Result<Vec<_>, _> =
-                    [recipient, sender].iter().map(|key| key.seal(*exchange, &lock, &mut OsRng)).collect();
+                    [recipient, sender].iter().map(|key| key.seal(*exchange, &lock, &mut os_rng())).collect();
                 age_stanza::cmp2_header(*exchange, lock.digest(), copies.map_err(io::Error::other)?.concat())
             }
         };

@@ -28,7 +28,7 @@
 //! (`one_wrong_token_spoils_a_batch`, `wrong_tokens_that_cancel_out_do_not_pass`).
 
 use blst::{MultiPoint as _, blst_fp12, blst_p2, blst_p2_affine};
-use rand::{CryptoRng, Rng as _, RngCore};
+use rand::{CryptoRng, Rng, RngExt as _};
 use threshold_crypto::group::prime::PrimeCurveAffine as _;
 use threshold_crypto::group::{Curve as _, Group as _};
 use threshold_crypto::{G1Affine, G2Affine, G2Projective};
@@ -41,7 +41,7 @@ const WEIGHT_BITS: usize = 64;
 impl PublicKey {
     /// Whether every token is the cluster's signature on its message. To find an invalid one, use
     /// [`PublicKey::verify`].
-    pub fn verify_batch<R: RngCore + CryptoRng>(&self, batch: &[(Message, Token)], rng: &mut R) -> bool {
+    pub fn verify_batch<R: CryptoRng>(&self, batch: &[(Message, Token)], rng: &mut R) -> bool {
         let batch = batch.iter().map(|(message, token)| (message, token, None));
         self.verify_together(&G1Affine::generator(), batch, rng)
     }
@@ -50,7 +50,7 @@ impl PublicKey {
     ///
     /// A share stands in for its message, and is not checked. So pass only shares that the caller has made itself, for
     /// that message, with the key share of `own_key`.
-    pub fn verify_batch_with_own_shares<R: RngCore + CryptoRng>(
+    pub fn verify_batch_with_own_shares<R: CryptoRng>(
         &self,
         own_key: &SharePublicKey,
         batch: &[(Message, Token, Option<SignatureShare>)],
@@ -66,7 +66,7 @@ impl PublicKey {
         &self,
         own_share_key: &G1Affine,
         batch: impl ExactSizeIterator<Item = (&'s Message, &'s Token, Option<&'s SignatureShare>)>,
-        rng: &mut impl RngCore,
+        rng: &mut impl Rng,
     ) -> bool {
         let mut weights = vec![0_u64; batch.len()];
         // Random weights keep invalid tokens from cancelling each other out, so a single token needs none.

@@ -1,12 +1,13 @@
 //! A member's secret share of the key, the public commitment to all of them, and the dealer.
 
 use blst::min_pk;
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 use subtle::{Choice, ConstantTimeEq};
 use threshold_crypto::poly::Poly;
 use threshold_crypto::{G1Affine, G2Affine};
 use zeroize::Zeroizing;
 
+use super::rng_adapter::RngAdapter;
 use super::secret_sharing::{encode, evaluate};
 use super::{CIPHERSUITE, Error, Message, PublicKey, SharePublicKey, SignatureShare, parse_g1};
 
@@ -104,7 +105,7 @@ impl PolynomialCommitment {
 /// # Errors
 ///
 /// [`Error::Threshold`] unless 1 ≤ `q` ≤ `n` ≤ 65535.
-pub fn deal<R: RngCore + CryptoRng>(
+pub fn deal<R: CryptoRng>(
     q: usize,
     n: usize,
     rng: &mut R,
@@ -115,7 +116,7 @@ pub fn deal<R: RngCore + CryptoRng>(
         return Err(invalid_threshold);
     }
     let degree = q.checked_sub(1).ok_or_else(|| invalid_threshold.clone())?;
-    let polynomial = Poly::try_random(degree, rng).map_err(|_| invalid_threshold)?;
+    let polynomial = Poly::try_random(degree, &mut RngAdapter(rng)).map_err(|_| invalid_threshold)?;
     let commitment = PolynomialCommitment::parse(&polynomial.commitment().to_bytes(), q)?;
     let shares: Result<Vec<_>, _> = (0..members)
         .map(|index| {

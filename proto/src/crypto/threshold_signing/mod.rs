@@ -40,6 +40,7 @@ mod curve_point;
 mod key;
 mod message;
 mod resharing;
+mod rng_adapter;
 mod secret_sharing;
 #[cfg(test)]
 mod tests;

@@ -101,7 +101,7 @@ fn lagrange_weights(indices: Vec<u16>) -> Result<Vec<Fr>, Error> {
 mod tests {
     use proptest::prelude::*;
     use rand::SeedableRng as _;
-    use rand::seq::SliceRandom as _;
+    use rand::seq::IndexedRandom as _;
     use rand_chacha::ChaCha20Rng;
 
     use super::super::{Message, Polynomial, SignatureShare, combine, deal};
@@ -131,7 +131,7 @@ mod tests {
 
         /// Reshares the key, with `q` random members as dealers.
         fn reshare(&self, quorum: Quorum, rng: &mut ChaCha20Rng) -> Self {
-            let dealers = self.shares.choose_multiple(rng, self.quorum.q()).collect::<Vec<_>>();
+            let dealers = self.shares.sample(rng, self.quorum.q()).collect::<Vec<_>>();
             let dealt: Vec<(u16, Polynomial)> = dealers
                 .into_iter()
                 .map(|(index, share)| (*index, Polynomial::of_share(share, quorum.q(), rng).unwrap()))
@@ -152,7 +152,7 @@ mod tests {
 
         /// The signature shares of `count` random members.
         fn sign(&self, count: usize, rng: &mut ChaCha20Rng) -> Vec<(u16, SignatureShare)> {
-            let signers = self.shares.choose_multiple(rng, count);
+            let signers = self.shares.sample(rng, count);
             signers.map(|(index, share)| (*index, share.sign(&message()))).collect()
         }
     }

@@ -20,13 +20,14 @@
 //! - Shares computed from valid rows match the summed commitment (test `rows_add_up_to_shares_of_one_key`).
 //! - Polynomials and rows are wiped from memory when dropped, and have no `Debug`.
 
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 use threshold_crypto::group::ff::Field as _;
 use threshold_crypto::group::{Curve as _, Group as _};
 use threshold_crypto::poly::{BivarPoly, Poly};
 use threshold_crypto::{Fr, G1Affine, G1Projective};
 use zeroize::Zeroizing;
 
+use super::rng_adapter::RngAdapter;
 use super::{Error, KeyShare, PolynomialCommitment, PublicKey, SharePublicKey, parse_g1};
 use crate::encoding::quorum::Quorum;
 
@@ -46,10 +47,10 @@ impl Polynomial {
     /// # Errors
     ///
     /// [`Error::Threshold`] unless 1 ≤ `q` ≤ 64.
-    pub fn random<R: RngCore + CryptoRng>(q: usize, rng: &mut R) -> Result<Self, Error> {
+    pub fn random<R: CryptoRng>(q: usize, rng: &mut R) -> Result<Self, Error> {
         let invalid_threshold = Error::Threshold { q, n: Quorum::MAX_SERVERS };
         match q.checked_sub(1).filter(|_| q <= Quorum::MAX_SERVERS) {
-            Some(degree) => BivarPoly::try_random(degree, rng)
+            Some(degree) => BivarPoly::try_random(degree, &mut RngAdapter(rng))
                 .map(|random_polynomial| Self { random_polynomial, constant_term_offset: Fr::zero() })
                 .map_err(|_| invalid_threshold),
             None => Err(invalid_threshold),
@@ -62,7 +63,7 @@ impl Polynomial {
     /// # Errors
     ///
     /// Those of [`Polynomial::random`].
-    pub fn of_share<R: RngCore + CryptoRng>(share: &KeyShare, q: usize, rng: &mut R) -> Result<Self, Error> {
+    pub fn of_share<R: CryptoRng>(share: &KeyShare, q: usize, rng: &mut R) -> Result<Self, Error> {
         let Self { random_polynomial: random, .. } = Self::random(q, rng)?;
         let share = Option::<Fr>::from(Fr::from_bytes_be(&share.to_bytes())).ok_or(Error::Scalar)?;
         let constant_term_offset = share - random.evaluate(0_u64, 0_u64);

@@ -198,7 +198,7 @@ fn a_share_verifies_under_its_own_index_only() {
 
 #[test]
 fn indices_are_shifted_as_in_threshold_crypto() {
-    let set = SecretKeySet::random(2, &mut rng());
+    let set = SecretKeySet::random(2, &mut super::rng_adapter::RngAdapter(rng()));
     let public: PublicKeySet = set.public_keys();
     let commitment = PolynomialCommitment::parse(&public.to_bytes(), 3).unwrap();
     assert_eq!(commitment.public_key().to_bytes(), public.public_key().to_bytes());

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use rand::{CryptoRng, RngCore};
+use rand::CryptoRng;
 
 use crate::crypto::threshold_signing::{Message, PublicKey, Token};
 use crate::encoding::ids::{ClusterId, ExchangeId, Verdict};
@@ -50,7 +50,7 @@ impl PendingSignatures {
     }
 
     /// Verifies all pending tokens, and returns the invalid ones.
-    pub fn verify<R: RngCore + CryptoRng>(&mut self, rng: &mut R) -> Vec<InvalidThresholdSignature> {
+    pub fn verify<R: CryptoRng>(&mut self, rng: &mut R) -> Vec<InvalidThresholdSignature> {
         let pending_tokens = std::mem::take(&mut self.pending_tokens);
         let mut invalid_tokens = Vec::new();
         self.pending_indices.clear();
@@ -75,7 +75,7 @@ impl PendingSignatures {
     }
 
     /// Finds the indices of the invalid tokens by bisection, so that a few invalid ones cost little more than none.
-    fn find_invalid<R: RngCore + CryptoRng>(
+    fn find_invalid<R: CryptoRng>(
         &self,
         batch: &[(Message, Token)],
         offset: usize,

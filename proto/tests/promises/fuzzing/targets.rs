@@ -714,7 +714,7 @@ fn numbers(bytes: &[u8]) -> (Vec<u64>, Vec<Digest>) {
     let (front, rest) = bytes.split_at(bytes.len().min(24));
     let number = |chunk: &[u8]| chunk.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
     let numbers = front.chunks(8).map(number).chain([0; 3]).take(3).collect();
-    (numbers, rest.chunks_exact(32).filter_map(Digest::from_slice).collect())
+    (numbers, rest.as_chunks::<32>().0.iter().filter_map(|chunk| Digest::from_slice(chunk)).collect())
 }
 
 #[test]

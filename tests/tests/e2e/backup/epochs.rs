@@ -200,8 +200,8 @@ async fn lost_epochs_are_named() {
     let (mut cluster, people, shell, exchange) = start_refreshed_cluster().await;
     decide(&cluster, &people, 1).await;
     shell.expect(0, &format!("backup save {OPERATOR} @before")).await;
-    for member in 0..4 {
-        let data = Config::load(&cluster.nodes[member].config).unwrap().data;
+    for member in &cluster.nodes[..4] {
+        let data = Config::load(&member.config).unwrap().data;
         eventually("the old ledger's removal", async || (!data.join("ledger").exists()).then_some(()))
             .await
             .unwrap();

@@ -25,12 +25,12 @@ use fairpost_proto::key_ceremony::{
     Action, AttemptContext, Ceremony, DisputedShareReveal, KeyShareDealing, Kind, MemberSecrets, Message,
     Step, Transcript,
 };
+use fairpost_proto::os_rng;
 use fairpost_proto::threshold_signing::{Polynomial, PolynomialRow};
 use fairpost_tests::{Cluster, Settings, eventually, with_timeout};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::{self, BoxStream};
-use rand::rngs::OsRng;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -140,7 +140,7 @@ impl Rogue {
     /// Returns the messages that the strategy sends in this state.
     fn next_messages(&mut self, state: &Ceremony, strategy: Strategy<'_>) -> Vec<Vec<u8>> {
         let mut messages = Vec::new();
-        for action in state.next(&self.key, self.secrets.as_ref(), &mut OsRng).unwrap() {
+        for action in state.next(&self.key, self.secrets.as_ref(), &mut os_rng()).unwrap() {
             match action {
                 Action::Keep(secrets) => self.secrets = Some(secrets),
                 Action::Erase => self.secrets = None,
@@ -234,7 +234,7 @@ async fn a_dealer_that_publishes_a_wrong_row_is_convicted_and_excluded() {
         Message::Opening(signed) => {
             let DisputedShareReveal { context, dealing, reader, .. } = signed.payload().clone();
             let threshold = state.proposal().quorum().q();
-            let row: PolynomialRow = Polynomial::random(threshold, &mut OsRng).unwrap().row(reader);
+            let row: PolynomialRow = Polynomial::random(threshold, &mut os_rng()).unwrap().row(reader);
             let opening = DisputedShareReveal { context, dealing, reader, row };
             vec![Signed::sign(opening, key_id(&key.verifying_key()), key).bytes().to_vec()]
         }
@@ -348,7 +348,7 @@ async fn a_key_that_one_member_reports_counts_only_once_the_others_have_it() {
         |state: &Ceremony| state.progress().step == Step::Proving && only_rogue_is_awaited(state);
     let (mut cluster, rogue, state) = run_with_rogue(&withhold_proof, waits_for_proof).await;
     // Only the rogue can complete the transcript.
-    let actions = state.next(&rogue.key, rogue.secrets.as_ref(), &mut OsRng).unwrap();
+    let actions = state.next(&rogue.key, rogue.secrets.as_ref(), &mut os_rng()).unwrap();
     let proof = actions.into_iter().find_map(|action| match action {
         Action::Send(message) => Some(Message::parse(&message).unwrap()),
         _ => None,
@@ -411,7 +411,7 @@ async fn a_member_cannot_stop_the_ceremony_with_false_complaints() {
 /// Builds a dealing of another ceremony, for this threshold. Parsing it takes a check of each point of its commitment.
 fn foreign_dealing(key: &SigningKey, threshold: usize) -> Vec<u8> {
     let context = AttemptContext { proposal: Digest::of(b"another"), attempt: 1, begin: Digest::of(b"none") };
-    let commitment = Polynomial::random(threshold, &mut OsRng).unwrap().commitment().unwrap();
+    let commitment = Polynomial::random(threshold, &mut os_rng()).unwrap().commitment().unwrap();
     // HPKE adds 48 bytes to a row.
     let rows = vec![vec![0; PolynomialRow::size(threshold) + 48]];
     sign(KeyShareDealing { context, commitment, rows }, key)

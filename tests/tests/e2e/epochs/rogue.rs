@@ -21,10 +21,10 @@ use fairpost_proto::ids::KeyId;
 use fairpost_proto::key_ceremony::{
     Action, KeyShareDealing, KeyShareProof, MemberSecrets, Message, ResharingTranscript,
 };
+use fairpost_proto::os_rng;
 use fairpost_proto::threshold_signing::{self, Polynomial};
 use fairpost_proto::trust::Trust;
 use fairpost_tests::{Cluster, Settings};
-use rand::rngs::OsRng;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::transport::Server;
@@ -47,20 +47,20 @@ impl Rogue {
         let resharing = ResharingTranscript::parse(transcript).unwrap().replay(&self.trust).unwrap();
         let mut secrets = self.secrets.lock().unwrap();
         let mut messages = Vec::new();
-        for action in resharing.next(&self.key, None, secrets.as_ref(), &mut OsRng).unwrap_or_default() {
+        for action in resharing.next(&self.key, None, secrets.as_ref(), &mut os_rng()).unwrap_or_default() {
             match action {
                 Action::Keep(new) => *secrets = Some(new),
                 Action::Erase => *secrets = None,
                 Action::Send(message) => messages.push(match Message::parse(&message).unwrap() {
                     Message::Dealing(dealing) if self.deals_wrong_secret => {
-                        let commitment = Polynomial::random(QUORUM, &mut OsRng).unwrap().commitment();
+                        let commitment = Polynomial::random(QUORUM, &mut os_rng()).unwrap().commitment();
                         self.sign(KeyShareDealing {
                             commitment: commitment.unwrap(),
                             ..dealing.payload().clone()
                         })
                     }
                     Message::Proof(proof) if !self.deals_wrong_secret => {
-                        let (_, shares) = threshold_signing::deal(QUORUM, 4, &mut OsRng).unwrap();
+                        let (_, shares) = threshold_signing::deal(QUORUM, 4, &mut os_rng()).unwrap();
                         let share = shares[0].sign(&self.trust.view().message());
                         self.sign(KeyShareProof { share, ..proof.payload().clone() })
                     }

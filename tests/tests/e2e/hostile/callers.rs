@@ -19,8 +19,8 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ClusterId, Protocol, Verdict};
 use fairpost_proto::leader_suspicion::Suspicion;
 use fairpost_proto::log_entry::{ClientCommand, Command};
+use fairpost_proto::os_rng;
 use fairpost_tests::{Cluster, Parties, raft_group_request};
-use rand::rngs::OsRng;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -83,7 +83,7 @@ pub(super) async fn services_admit_only_authorized_callers(cluster: &Cluster) {
         anonymous.peer.into_iter().chain(anonymous.consensus).chain(anonymous.admin).collect();
     assert_all_refused("no certificate", &all, 9, Code::Unauthenticated, "requires a TLS client certificate");
 
-    let stranger = SigningKey::generate(&mut OsRng);
+    let stranger = SigningKey::generate(&mut os_rng());
     let credentials = Credentials::generate(&stranger, &[], fairpost::now()).unwrap();
     let refusals = call_restricted_methods(&connect(cluster, node(), Some(&credentials)), group).await;
     let all: Vec<Status> =

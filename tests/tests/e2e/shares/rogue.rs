@@ -15,7 +15,7 @@ use crate::helpers::{RogueSetup, run_scenario};
 type ShareHandler = fn(&RogueKeyShare, ExchangeId) -> Option<(Verdict, Vec<u8>)>;
 
 fn foreign_share(_: &RogueKeyShare, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
-    let (_, shares) = threshold_signing::deal(3, 4, &mut rand::rngs::OsRng).ok()?;
+    let (_, shares) = threshold_signing::deal(3, 4, &mut fairpost_proto::os_rng()).ok()?;
     let other = ClusterId::new([7; 32]);
     let message =
         threshold_signing::Message::Verdict { cluster: other, verdict: Verdict::Released, exchange };

@@ -14,7 +14,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
 use fairpost_tests::history::{Answer, Event};
 use fairpost_tests::{Cluster, certified_identity};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::progress::{Progress, increment};
@@ -122,9 +122,9 @@ impl Parties {
         pause: Duration,
     ) -> anyhow::Result<()> {
         while !stop.load(Ordering::SeqCst) {
-            let kind = self.random.gen_range(0..10);
+            let kind = self.random.random_range(0..10);
             // Some deadlines pass while the exchange is under way.
-            let lifetime = if kind < 3 { self.random.gen_range(1..5) } else { 3600 };
+            let lifetime = if kind < 3 { self.random.random_range(1..5) } else { 3600 };
             let operation = ["redeem", "withdraw", "refuse"][usize::saturating_sub(kind, 7)];
             let mail = self.begin_exchange(&recorder, operation, Span::from_seconds(lifetime))?;
             let client = self.client()?;
@@ -142,13 +142,13 @@ impl Parties {
                 _ => self.perform(&recorder, &client, &mail, operation).await,
             }
             self.perform(&recorder, &client, &mail, "proof").await;
-            tokio::time::sleep((pause * 2).mul_f64(self.random.r#gen())).await;
+            tokio::time::sleep((pause * 2).mul_f64(self.random.random())).await;
         }
         Ok(())
     }
 
     fn client(&mut self) -> anyhow::Result<Client> {
-        let first = Some(self.random.gen_range(0..self.trust.view().members().len()));
+        let first = Some(self.random.random_range(0..self.trust.view().members().len()));
         let options = Options {
             first,
             attempt: Duration::from_secs(2),
@@ -164,7 +164,7 @@ impl Parties {
         operation: &'static str,
         lifetime: Span,
     ) -> anyhow::Result<SealedMail> {
-        let protocol = if self.random.r#gen() { Protocol::Cmp1 } else { Protocol::Cmp2 };
+        let protocol = if self.random.random() { Protocol::Cmp1 } else { Protocol::Cmp2 };
         let options = seal::Options { protocol, lifetime, now: None };
         let card = Card::parse(&self.recipient.card(fairpost::now())?)?;
         let (content, mut sealed) = (b"Subject: short\r\n\r\nA short mail.\r\n", Vec::new());

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use fairpost::Timestamp;
 use fairpost_tests::eventually;
 use futures::future::join_all;
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -109,20 +109,29 @@ impl FairnessRun {
     }
 
     async fn fault_round(&mut self, fault: Fault) {
-        let is_long = self.outages.is_empty() || self.random.gen_bool(0.6);
+        let is_long = self.outages.is_empty() || self.random.random_bool(0.6);
         let mut plans = Vec::new();
         for address in self.submit(RECIPIENTS_PER_FAULT + 1).await {
             let link = self.link(&address).await;
-            let code =
-                if self.random.gen_bool(0.7) { self.request_code(&address, &link).await.ok() } else { None };
-            let action = if self.random.gen_bool(0.8) { "accept" } else { "refuse" };
-            plans.push((address, link, code, action, Duration::from_millis(self.random.gen_range(0..2000))));
+            let code = if self.random.random_bool(0.7) {
+                self.request_code(&address, &link).await.ok()
+            } else {
+                None
+            };
+            let action = if self.random.random_bool(0.8) { "accept" } else { "refuse" };
+            plans.push((
+                address,
+                link,
+                code,
+                action,
+                Duration::from_millis(self.random.random_range(0..2000)),
+            ));
         }
         self.queue_delayed_withdrawal(&plans[0].0);
         self.damage_random_file();
         // This mail is in flight when the fault begins, and nobody answers it.
         self.submit(1).await;
-        let pause = Duration::from_millis(self.random.gen_range(0..1500));
+        let pause = Duration::from_millis(self.random.random_range(0..1500));
         let visits = plans.iter().map(async |(address, link, code, action, pause)| {
             sleep(*pause).await;
             timeout(RECIPIENT_TIMEOUT, self.answer(address, link, code.clone(), action))
@@ -217,7 +226,7 @@ impl FairnessRun {
             *["sealed", "sealed", "openings", "proofs", "certificates"].choose(&mut self.random).unwrap();
         let files = fs::read_dir(self.provider.data_path("files").join(kind)).into_iter().flatten().flatten();
         let files: Vec<_> = files.filter(|file| matches!(file.file_name().len(), 64 | 68)).collect();
-        let (choice, is_removed): (usize, bool) = self.random.r#gen();
+        let (choice, is_removed) = (self.random.random_range(0..=usize::MAX), self.random.random::<bool>());
         let Some(path) = files.get(choice % files.len().max(1)).map(fs::DirEntry::path) else { return };
         println!("{} is {}", path.display(), if is_removed { "removed" } else { "cut" });
         let bytes = fs::read(&path).unwrap();

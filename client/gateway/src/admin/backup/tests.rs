@@ -15,7 +15,7 @@ async fn a_backup_under_load_is_consistent() {
         let first = gateway.send_to_ben("Termination").await;
         let directory = provider.folder.path().join(format!("backup-{name}"));
         let load = async {
-            for number in 0.. {
+            for number in 0..=u64::MAX {
                 gateway.send_to_ben(&format!("Mail {number}")).await;
             }
         };
@@ -214,7 +214,7 @@ async fn copy_many_rows(provider: &Provider, source: &str, target: &str, prepare
     Box::pin(save(&gateway.config, &backup)).await.unwrap();
     let config = provider.config(&format!("{target}\ndata = 'restored'"));
     let database = Database::open(&config.database()).await.unwrap();
-    sqlx::Executor::execute(&*database.pool(), prepare_target).await.unwrap();
+    sqlx::Executor::execute(&*database.pool(), sqlx::AssertSqlSafe(prepare_target)).await.unwrap();
     Box::pin(restore(&config, &backup)).await.unwrap();
     for (rows, expected) in [
         ("directories WHERE domain = answered || '.example'", 2 * ROWS_PER_INSERT as i64 + 1),
@@ -226,7 +226,10 @@ async fn copy_many_rows(provider: &Provider, source: &str, target: &str, prepare
 }
 
 async fn count(database: &Database, rows: &str) -> i64 {
-    sqlx::query_scalar(&format!("SELECT COUNT(*) FROM {rows}")).fetch_one(&*database.pool()).await.unwrap()
+    sqlx::query_scalar(sqlx::AssertSqlSafe(format!("SELECT COUNT(*) FROM {rows}")))
+        .fetch_one(&*database.pool())
+        .await
+        .unwrap()
 }
 
 #[tokio::test]

@@ -99,6 +99,6 @@ async fn check_https(check: Check<'_>, url: Url, time_limit: Duration) -> Findin
 
 fn days_left(certificate: &[u8]) -> Option<u64> {
     let certificate = Certificate::from_der(certificate).ok()?;
-    let not_after = certificate.tbs_certificate.validity.not_after.to_unix_duration().as_secs();
+    let not_after = certificate.tbs_certificate().validity().not_after.to_unix_duration().as_secs();
     Some(not_after.saturating_sub(fairpost::now().seconds()) / 86_400)
 }

@@ -14,8 +14,8 @@ use axum::{Router, middleware};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairpost::Address;
-use mail_parser::{Message, MessageParser, MimeHeaders as _};
-use maud::{DOCTYPE, Markup, html};
+use mail_parser::{Message, MessageParser};
+use maud::{DOCTYPE, Html, html};
 
 use super::mailboxes::Mailboxes;
 use super::submit::DemoMailSubmitter;
@@ -82,7 +82,7 @@ async fn mailbox(State(state): State<PageState>, Path(address): Path<String>) ->
     )
 }
 
-fn render_mail(mail_index: usize, mail: &Message<'_>) -> Markup {
+fn render_mail(mail_index: usize, mail: &Message<'_>) -> Html {
     let from = mail.from().and_then(|from| from.first());
     let from = from.and_then(|from| from.name().or(from.address())).unwrap_or("nobody");
     let text = mail.body_text(0).unwrap_or_default();
@@ -108,10 +108,10 @@ async fn html_body(State(state): State<PageState>, Path(mail_index): Path<usize>
         return (StatusCode::NOT_FOUND, "there is no such mail\n").into_response();
     };
     let mut page = mail.body_html(0).unwrap_or_default().into_owned();
-    for (id, part) in mail.parts.iter().filter_map(|part| Some((part.content_id()?, part))) {
+    for (id, part) in mail.parts().filter_map(|part| Some((part.content_id()?, part))) {
         page = page.replace(
             &format!("cid:{id}"),
-            &format!("data:image/png;base64,{}", BASE64_STANDARD.encode(part.contents())),
+            &format!("data:image/png;base64,{}", BASE64_STANDARD.encode(part.decoded())),
         );
     }
     let policy = (
@@ -122,7 +122,7 @@ async fn html_body(State(state): State<PageState>, Path(mail_index): Path<usize>
 }
 
 /// Renders a word, as a link if it is a URL.
-fn linkify(word: &str) -> Markup {
+fn linkify(word: &str) -> Html {
     let address = word.trim().trim_matches(['<', '>']);
     let is_link = address.starts_with("http://") || address.starts_with("https://");
     html! { @if is_link { a href=(address) target="_blank" rel="noreferrer" { (word) } } @else { (word) } }
@@ -146,10 +146,10 @@ async fn attachment(
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
     ];
-    (headers, attachment.contents().to_vec()).into_response()
+    (headers, attachment.decoded().into_owned()).into_response()
 }
 
-fn page(title: &str, content: &Markup) -> Response {
+fn page(title: &str, content: &Html) -> Response {
     let page = html! {
         (DOCTYPE)
         html lang="en" {

@@ -136,7 +136,7 @@ async fn send_dsn(
 }
 
 pub(super) fn http_client() -> reqwest::Result<Client> {
-    Client::builder().redirect(redirect::Policy::none()).no_proxy().build()
+    crate::common::network::http_client().redirect(redirect::Policy::none()).no_proxy().build()
 }
 
 pub(super) fn expect_redirect(response: Response) -> anyhow::Result<Response> {

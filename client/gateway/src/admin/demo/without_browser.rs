@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use fairpost::internal::sandbox;
 use mail_builder::MessageBuilder;
 use mail_builder::headers::text::Text;
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 use reqwest::header::{COOKIE, SET_COOKIE};
 
 use super::pages::PageState;
@@ -106,5 +106,5 @@ pub(super) async fn run_script(
 fn attached_certificate(mail: &[u8]) -> Option<Vec<u8>> {
     let mail = MessageParser::default().parse(mail)?;
     let attachment = mail.attachments().find(|part| part.attachment_name() == Some("certificate.pdf"))?;
-    Some(attachment.contents().to_vec())
+    Some(attachment.decoded().into_owned())
 }

@@ -70,7 +70,7 @@ async fn a_gateway_waits_for_postgresql() {
     let config = provider.config(&format!("metrics_listen = '{address}'\ndatabase = '{socket_url}'"));
     let (ready, is_ready) = oneshot::channel();
     let running = tokio::spawn(run(config, || ready.send(()).unwrap(), std::future::pending()));
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = crate::common::network::http_client().no_proxy().build().unwrap();
     while !client
         .get(format!("http://{address}/healthz"))
         .send()

@@ -145,11 +145,9 @@ impl MailHeader {
         mail.rewind()?;
         mail.read_to_end(&mut bytes)?;
         let Some(parsed) = MessageParser::new().parse(&bytes) else { return Ok(true) };
-        let has_words = (0..parsed.text_body_count())
-            .any(|part| parsed.body_text(part).is_some_and(|text| !is_empty(&text)));
-        let has_images =
-            parsed.html_bodies().any(|part| part.text_contents().is_some_and(|html| html.contains("<img")));
-        Ok(!has_words && !has_images && parsed.attachment_count() == 0)
+        let has_words = parsed.text_bodies().any(|text| !is_empty(&text));
+        let has_images = parsed.html_bodies().any(|html| html.contains("<img"));
+        Ok(!has_words && !has_images && parsed.attachments().len() == 0)
     }
 }
 

@@ -37,6 +37,7 @@ mod validation;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use digest_io::IoWrapper;
 use fairpost::seal::{self, Addressee, Options, Sealed};
 use fairpost::{Address, Card, Identity, Protocol, Spool, Trust};
 use fairpost_mime::mime::FileList;
@@ -348,9 +349,9 @@ async fn seal(
     let (mut sealed_part, mut opening) = (HeaderTap::new(files.writer(size)?), files.writer(size)?);
     let sealing = spawn_blocking(move || {
         let sealed = inputs.seal(&mut draft, &mut sealed_part, &mut opening)?;
-        let (attachments, mut letter_hash) = (FileList::read(&mut draft)?, Sha256::new());
+        let (attachments, mut letter_hash) = (FileList::read(&mut draft)?, IoWrapper(Sha256::new()));
         std::io::copy(&mut draft, &mut letter_hash)?;
-        anyhow::Ok((sealed, attachments, letter_hash.finalize().into(), sealed_part.finish()?, opening))
+        anyhow::Ok((sealed, attachments, letter_hash.0.finalize().into(), sealed_part.finish()?, opening))
     });
     let (sealed, attachments, letter_sha256, (sealed_part, header), opening) =
         sealing.await.context("sealing")?.context("sealing")?;

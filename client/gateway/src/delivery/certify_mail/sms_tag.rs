@@ -225,16 +225,17 @@ mod tests {
 
     #[test]
     fn a_number_is_found_in_any_digit_grouping() {
-        use rand::Rng as _;
+        use rand::RngExt as _;
         let mut random = crate::testing::seeded_rng();
         for _ in 0..10_000 {
             // Many of these groups look like days and years.
-            let mut typed = format!("0{}", random.gen_range(0..10));
+            let mut typed = format!("0{}", random.random_range(0..10));
             while typed.matches(char::is_numeric).count() < 8 {
-                let group = [random.gen_range(1..32), random.gen_range(1900..2100)][random.gen_range(0..2)];
-                typed += &format!("{}{group}", [" ", "", "_", ", "][random.gen_range(0..4)]);
+                let group =
+                    [random.random_range(1..32), random.random_range(1900..2100)][random.random_range(0..2)];
+                typed += &format!("{}{group}", [" ", "", "_", ", "][random.random_range(0..4)]);
             }
-            let end = ["", ":", ": Ben", " Ben"][random.gen_range(0..4)];
+            let end = ["", ":", ": Ben", " Ben"][random.random_range(0..4)];
             assert!(SmsTag::find(&format!("Notice [SMS {typed}{end}]")).is_some(), "{typed}{end}");
         }
     }

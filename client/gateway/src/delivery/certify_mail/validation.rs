@@ -142,22 +142,22 @@ pub(super) fn validate(
 }
 
 fn addressee_name(parsed: &Message<'_>, recipient: &Address) -> Option<String> {
-    [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.iter()).find_map(|addressee| {
+    [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.mailboxes()).find_map(|addressee| {
         let address = address::read(addressee.address()?).ok()?;
         addressee.name().filter(|_| crate::model::is_same(&address, recipient)).map(str::to_owned)
     })
 }
 
 fn is_only_addressee(parsed: &Message<'_>, recipient: &Address) -> bool {
-    let mut addressees = [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.iter());
+    let mut addressees = [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.mailboxes());
     let first = addressees.next().and_then(|first| address::read(first.address()?).ok());
     first.is_some_and(|first| crate::model::is_same(&first, recipient)) && addressees.next().is_none()
 }
 
 /// Checks that the From field names the authenticated sender, and nobody else.
 fn check_from(header: &MailHeader, parsed: &Message<'_>, login: &Address) -> Result<(), SubmissionRejection> {
-    let from = parsed.from().into_iter().flat_map(|from| from.iter());
-    let from: Vec<&str> = from.filter_map(|mailbox| mailbox.address.as_deref()).collect();
+    let from = parsed.from().into_iter().flat_map(|from| from.mailboxes());
+    let from: Vec<&str> = from.filter_map(|mailbox| mailbox.address()).collect();
     let is_login = |mailbox: &&str| {
         address::read(mailbox).is_ok_and(|mailbox| mailbox.as_str().eq_ignore_ascii_case(login.as_str()))
     };

@@ -2,7 +2,7 @@
 //!
 //! Mail clients may drop style sheets, so all essential styles are inline. The sheet only adds the dark colours.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::common::i18n::LocalizedTexts;
 use crate::delivery::brand::Brand;
@@ -69,7 +69,7 @@ pub(super) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (title) }
-                style { (PreEscaped(DARK_MODE_CSS)) }
+                style { (Html::from_already_escaped_const(DARK_MODE_CSS)) }
             }
             body style="margin:0;padding:16px 8px;background:#eef1f4;font:16px/1.5 system-ui,'Segoe UI',Arial,sans-serif;overflow-wrap:anywhere" {
                 div.card role="main" style=(card_style) {
@@ -100,7 +100,7 @@ pub(super) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &
     page.into_string()
 }
 
-fn block_html(brand: &Brand, block: &TextBlock) -> Markup {
+fn block_html(brand: &Brand, block: &TextBlock) -> Html {
     html! {
         @match block {
             TextBlock::Paragraph(text) => p style="margin:0 0 16px" { (text) },
@@ -127,7 +127,7 @@ fn block_html(brand: &Brand, block: &TextBlock) -> Markup {
     }
 }
 
-fn link(text: &str, url: &str) -> Markup {
+fn link(text: &str, url: &str) -> Html {
     html! { a.link href=(url) style="color:#0b57c2" { (text) } }
 }
 

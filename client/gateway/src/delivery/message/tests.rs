@@ -1,4 +1,4 @@
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 
 use super::*;
 use crate::delivery::gateway::Gateway;
@@ -66,9 +66,7 @@ async fn invitations_show_customer_provider_and_address() {
         html.contains("Bank &amp; &lt;Co&gt;") && html.contains("background:#ffcc00;color:#000000"),
         "{html}"
     );
-    assert!(
-        mail.parts.iter().any(|part| part.content_id() == Some(layout::LOGO_ID) && part.contents() == PNG)
-    );
+    assert!(mail.parts().any(|part| part.content_id() == Some(layout::LOGO_ID) && part.decoded() == PNG));
     let mut sealed = Vec::new();
     fairpost::internal::mail::find(bytes.as_slice(), &mut sealed).unwrap();
     assert!(sealed == [fairpost::internal::mail::MAGIC, &[7; 100_000]].concat());
@@ -88,10 +86,10 @@ async fn hostile_text_adds_no_header_or_element() {
     message.in_reply_to("<a@b>\r\nBcc: <all@example.org>");
     let bytes = render(message, &gateway, "anna@example.org");
     let mail = MessageParser::new().parse(&bytes).unwrap();
-    assert!(mail.bcc().is_none() && mail.in_reply_to().as_text().is_none());
+    assert!(mail.bcc().is_none() && mail.in_reply_to().is_none());
     assert_eq!(mail.subject(), Some("x Bcc: all@example.org <script>alert(1)</script> [2J"));
     assert_eq!(
-        mail.from().unwrap().iter().map(|from| from.address()).collect::<Vec<_>>(),
+        mail.from().unwrap().mailboxes().map(|from| from.address()).collect::<Vec<_>>(),
         [Some("anna@example.org")]
     );
     assert!(!mail.body_html(0).unwrap().contains("<script>"));
@@ -131,7 +129,7 @@ async fn long_ascii_subjects_are_folded_not_encoded() {
         let message = invitation(&gateway, "anna@example.org", &MailOptions::default());
         let bytes = render(Message { subject: subject.clone(), ..message }, &gateway, "anna@example.org");
         let mail = MessageParser::new().parse(&bytes).unwrap();
-        let raw_subject = mail.header_raw("Subject").unwrap();
+        let raw_subject = str::from_utf8(mail.headers().get("Subject").unwrap().raw_value()).unwrap();
         assert_eq!((mail.subject(), raw_subject.contains("=?")), (Some(&*subject), is_encoded));
         assert!(raw_subject.lines().all(|line| line.len() <= 78));
     }

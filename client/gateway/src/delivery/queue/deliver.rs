@@ -399,7 +399,7 @@ async fn submit(
         original_client: None,
         customer_domain: Some(domain(&mail.sender).to_owned()),
         is_utf8: false,
-        envelope_id: Some(envelope_id).filter(|_| purpose != Purpose::Reminder),
+        envelope_id: (purpose != Purpose::Reminder).then_some(envelope_id),
         mail: rendered,
         is_final_reply_missing: false,
     };

@@ -25,8 +25,8 @@ use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use fairpost::{Span, Timestamp};
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
+use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -167,7 +167,7 @@ pub(super) async fn run_idempotently(
     let now = fairpost::now();
     let Some(key) = headers.get(KEY_HEADER) else {
         let mut seed = [0; 16];
-        OsRng.fill_bytes(&mut seed);
+        os_rng().fill_bytes(&mut seed);
         return Ok(work(first_attempt(StoredRandomSeedAndTime { seed, time: now })).await?.into_response());
     };
     let (owner, stored_key) = (&api_key.owner, database_key(api_key, key)?);

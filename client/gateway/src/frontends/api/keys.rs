@@ -8,8 +8,8 @@
 //! - A key that was removed is refused from then on, on all gateways.
 
 use anyhow::{bail, ensure};
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
+use rand::Rng as _;
 use sha2::{Digest as _, Sha256};
 
 use crate::config::Config;
@@ -97,8 +97,8 @@ fn generate(
         );
     }
     let [mut id, mut secret] = [[0; 24]; 2];
-    OsRng.fill_bytes(&mut id);
-    OsRng.fill_bytes(&mut secret);
+    os_rng().fill_bytes(&mut id);
+    os_rng().fill_bytes(&mut secret);
     let secret = format!("{SECRET_PREFIX}{}", hex::encode(secret));
     let id: String = hex::encode(id).chars().take(12).collect();
     let key = ApiKey { id: format!("key_{id}"), owner, purpose, name, created: fairpost::now(), used: None };

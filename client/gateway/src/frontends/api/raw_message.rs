@@ -29,7 +29,7 @@ pub(super) fn read(
     let unreadable = || Problem::new(Code::InvalidRequest, format!("This is not a mail. {advice}"));
     let message = MessageParser::new().parse_headers(&header_bytes).ok_or_else(unreadable)?;
     let senders: Vec<&str> = match message.from() {
-        Some(from) => from.iter().filter_map(|from| from.address.as_deref()).collect(),
+        Some(from) => from.mailboxes().filter_map(|from| from.address()).collect(),
         None => Vec::new(),
     };
     let [sender] = senders.as_slice() else {

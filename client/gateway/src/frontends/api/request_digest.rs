@@ -6,6 +6,7 @@
 use std::io::{self, Seek as _};
 
 use axum::http::{HeaderMap, Uri};
+use digest_io::IoWrapper;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -32,10 +33,10 @@ impl RequestDigest {
         let mut query: Vec<_> = query.filter(|(name, _)| name != "_").collect();
         query.sort();
         body.sort_all_objects();
-        let mut hash = Sha256::new().chain_update(json!([uri.path(), query]).to_string());
+        let mut hash = IoWrapper(Sha256::new().chain_update(json!([uri.path(), query]).to_string()));
         // Neither serializing a `Value` nor writing to a hash can fail.
         drop(serde_json::to_writer(&mut hash, &body));
-        Self { canonical: hex::encode(hash.finalize()), raw }
+        Self { canonical: hex::encode(hash.0.finalize()), raw }
     }
 
     /// Returns the digest and the upload. Only a request with an idempotency key is canonicalized, which reads the
@@ -86,8 +87,8 @@ fn with_hashed_contents(upload: &mut Upload, is_json: bool) -> Result<Value, Pro
 }
 
 fn hash(content: &mut SpooledBuffer) -> Result<String, Problem> {
-    let mut hash = Sha256::new();
+    let mut hash = IoWrapper(Sha256::new());
     let copy_result = content.rewind().and_then(|()| io::copy(content, &mut hash));
     copy_result.and_then(|_| content.rewind()).map_err(Problem::internal)?;
-    Ok(hex::encode(hash.finalize()))
+    Ok(hex::encode(hash.0.finalize()))
 }

@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Uri};
+use digest_io::IoWrapper;
 use fairpost_mime::mime::{Encoding, Entity, TransferDecoder};
 use fairpost_proto::armor;
 use serde::de::DeserializeOwned;
@@ -152,7 +153,7 @@ pub(super) fn read_form(
         .ok_or_else(invalid)?;
     check_file_count(root.parts.len().saturating_sub(1))?;
     // The boundary stays out of the digest: clients choose a new one for each attempt.
-    let (mut digest, mut json, mut files) = (Sha256::new().chain_update(uri), None, Vec::new());
+    let (mut digest, mut json, mut files) = (IoWrapper(Sha256::new().chain_update(uri)), None, Vec::new());
     for Entity { header, body, .. } in root.parts {
         let (name, media_type) = (header.file_name(Some("utf-8")), header.content_type().value);
         let mut copy = || {
@@ -162,7 +163,7 @@ pub(super) fn read_form(
                 encoded,
                 header.encoding().unwrap_or(Encoding::Plain),
             ))?;
-            digest.update(format!("\0{name:?} {media_type:?} {}\0", content.size()?));
+            digest.0.update(format!("\0{name:?} {media_type:?} {}\0", content.size()?));
             io::copy(&mut content, &mut digest)?;
             content.rewind().map(|()| content)
         };
@@ -179,5 +180,5 @@ pub(super) fn read_form(
             _ => return Err(invalid()),
         }
     }
-    Ok(Upload { content: json.ok_or_else(invalid)?, files, digest: hex::encode(digest.finalize()) })
+    Ok(Upload { content: json.ok_or_else(invalid)?, files, digest: hex::encode(digest.0.finalize()) })
 }

@@ -6,8 +6,8 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use axum::{Extension, Json};
 use fairpost::{Span, Timestamp};
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
+use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -126,7 +126,7 @@ pub(super) async fn add(
     let work = async |_| {
         let secret = signature::new_secret();
         let mut id = [0; 8];
-        OsRng.fill_bytes(&mut id);
+        os_rng().fill_bytes(&mut id);
         let endpoint = Endpoint {
             id: format!("whk_{}", hex::encode(id)),
             url: request.url,

@@ -6,6 +6,7 @@ use std::ops::Range;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
+use digest_io::IoWrapper;
 use futures::stream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
@@ -35,12 +36,12 @@ pub(crate) async fn download(
 ) -> anyhow::Result<Response> {
     let size = file.size()?;
     let compute_version = move || {
-        let mut hash = Sha256::new().chain_update(size.to_be_bytes());
+        let mut hash = IoWrapper(Sha256::new().chain_update(size.to_be_bytes()));
         for start in [0, size.saturating_sub(CHUNK_BYTES)] {
             file.seek(SeekFrom::Start(start))?;
             io::copy(&mut file.by_ref().take(CHUNK_BYTES), &mut hash)?;
         }
-        io::Result::Ok((hex::encode(hash.finalize()), file))
+        io::Result::Ok((hex::encode(hash.0.finalize()), file))
     };
     let (version, mut file) = spawn_blocking(compute_version).await??;
     let read_from = move |start| file.seek(SeekFrom::Start(start)).map(|_| file);

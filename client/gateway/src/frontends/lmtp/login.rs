@@ -10,7 +10,7 @@ use anyhow::ensure;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairpost::internal::secret_file;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use md5::Md5;
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;

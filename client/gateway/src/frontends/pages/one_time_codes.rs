@@ -14,8 +14,8 @@
 //! - Whoever reads the database learns no code: it is encrypted by the [`StorageCipher`].
 
 use fairpost::{Span, Timestamp};
-use rand::Rng as _;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
+use rand::RngExt as _;
 
 use subtle::ConstantTimeEq as _;
 use unicode_normalization::UnicodeNormalization as _;
@@ -93,7 +93,7 @@ impl<'a> OneTimeCodes<'a> {
 
     /// Issues the one-time code to send. `key` identifies what the code is for, such as a mail's pickup link.
     pub(crate) async fn issue(&self, key: &str, now: Timestamp) -> anyhow::Result<IssueResult> {
-        let code = format!("{:06}", OsRng.gen_range(0..1_000_000));
+        let code = format!("{:06}", os_rng().random_range(0..1_000_000));
         self.update_record(key, move |record| match record.issue(now, code.as_bytes()) {
             Ok(()) => IssueResult::Code {
                 code: String::from_utf8_lossy(record.digits()).into_owned(),

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::mail_access::{ReadError, or_error_page};
 use super::parts::notice_page;
@@ -17,7 +17,7 @@ pub(super) async fn show(context: MailPageContext) -> Response {
 }
 
 /// The link to the delivery certificate.
-pub(super) fn link(context: &MailPageContext) -> Markup {
+pub(super) fn link(context: &MailPageContext) -> Html {
     html! {
         // Of another provider's mail, the gateway can prove only what the recipient did here.
         @if context.sent_mail.is_some() || context.delivery.verdict.is_some() {

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::parts;
@@ -23,7 +23,7 @@ pub(super) struct DecisionForm {
 }
 
 /// The buttons that accept or decline the mail, for a form whose action is `/accept`.
-pub(super) fn buttons(context: &MailPageContext, state: MailState) -> Markup {
+pub(super) fn buttons(context: &MailPageContext, state: MailState) -> Html {
     let accept_label = match state {
         MailState::Accepted => "code-read",
         MailState::PastDeadline => "code-ask",
@@ -38,12 +38,12 @@ pub(super) fn buttons(context: &MailPageContext, state: MailState) -> Markup {
     }
 }
 
-pub(super) fn hidden_inputs(fields: &[(&str, &str)]) -> Markup {
+pub(super) fn hidden_inputs(fields: &[(&str, &str)]) -> Html {
     html! { @for (name, value) in fields { @if !value.is_empty() { input type="hidden" name=(name) value=(value); } } }
 }
 
 /// A form that retries the same request with the same input.
-pub(super) fn retry_form(context: &MailPageContext, subpath: &str, fields: &[(&str, &str)]) -> Markup {
+pub(super) fn retry_form(context: &MailPageContext, subpath: &str, fields: &[(&str, &str)]) -> Html {
     html! {
         form method="post" action=(context.path(subpath)) {
             (hidden_inputs(fields))
@@ -57,7 +57,7 @@ pub(super) fn retry_form(context: &MailPageContext, subpath: &str, fields: &[(&s
 pub(super) fn second_factor_page(
     context: &MailPageContext,
     problem: Option<(StatusCode, String)>,
-    content: &Markup,
+    content: &Html,
 ) -> Response {
     let (title, (status, problem)) = (context.translate("factor-title"), problem.unzip());
     let content = html! {
@@ -70,7 +70,7 @@ pub(super) fn second_factor_page(
 }
 
 /// Says which factor the mail needs.
-pub(super) fn second_factor_notice(context: &MailPageContext) -> Markup {
+pub(super) fn second_factor_notice(context: &MailPageContext) -> Html {
     let (config, texts) = (&context.pickup.gateway.config, &context.presentation.texts);
     html! { @if let Some(factor) = context.second_factor() { p { (factor_notice(config, texts, &context.delivery.sender, factor)) } } }
 }

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{Redirect, Response};
 use fairpost::{Timestamp, Verdict};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::forms::{self, buttons};
 use super::parts::{self, redirect, summary};
@@ -50,7 +50,7 @@ pub(super) async fn render(
     }
 }
 
-async fn content(context: &MailPageContext, problem: Option<FormError>) -> anyhow::Result<(String, Markup)> {
+async fn content(context: &MailPageContext, problem: Option<FormError>) -> anyhow::Result<(String, Html)> {
     let state = context.mail_state();
     let title = context.translate(match state {
         MailState::Ended(verdict) => return Ok(verdict_content(context, verdict)),
@@ -83,7 +83,7 @@ async fn content(context: &MailPageContext, problem: Option<FormError>) -> anyho
     Ok((title, content))
 }
 
-fn verdict_content(context: &MailPageContext, verdict: Verdict) -> (String, Markup) {
+fn verdict_content(context: &MailPageContext, verdict: Verdict) -> (String, Html) {
     let text_id = match verdict {
         Verdict::Withdrawn
             if context.sent_mail.as_ref().is_some_and(|mail| mail.stage == Stage::Undeliverable) =>
@@ -108,7 +108,7 @@ fn render_code_form(
     state: MailState,
     code_issued_at: Option<Timestamp>,
     problem: Option<FormError>,
-) -> Markup {
+) -> Html {
     let (code_problem, sending_problem) = match problem {
         Some(FormError::Code(problem)) => (Some(problem), None),
         Some(FormError::Sending(problem)) => (None, Some(problem)),

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairpost_mime::mail_viewer::render::LETTER_STYLE;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use sha2::{Digest as _, Sha256};
 
 use super::language_and_branding::LanguageAndBranding;
@@ -64,7 +64,7 @@ pub(super) fn document(
     status: StatusCode,
     title: &str,
     page_url: &str,
-    content: &Markup,
+    content: &Html,
 ) -> Response {
     render(PageKind::Ordinary, presentation, status, title, page_url, content)
 }
@@ -74,7 +74,7 @@ pub(super) fn letter_document(
     presentation: &LanguageAndBranding,
     title: &str,
     page_url: &str,
-    content: &Markup,
+    content: &Html,
 ) -> Response {
     render(PageKind::Letter, presentation, StatusCode::OK, title, page_url, content)
 }
@@ -85,7 +85,7 @@ fn render(
     status: StatusCode,
     title: &str,
     page_url: &str,
-    content: &Markup,
+    content: &Html,
 ) -> Response {
     let (texts, brand, heading) =
         (&presentation.texts, &presentation.brand, presentation.brand.displayed_organization());
@@ -109,7 +109,7 @@ fn render(
                 meta charset="utf-8";
                 meta name="viewport" content=(viewport);
                 title { (title) }
-                style { (PreEscaped(&style)) (PreEscaped(letter_style)) }
+                style { (Html::from_already_escaped(style.clone())) (Html::from_already_escaped_const(letter_style)) }
             }
             body {
                 main {
@@ -151,7 +151,7 @@ fn render(
     response
 }
 
-fn respond(presentation: &LanguageAndBranding, status: StatusCode, page: Markup) -> Response {
+fn respond(presentation: &LanguageAndBranding, status: StatusCode, page: Html) -> Response {
     let mut response = (status, page.into_string()).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::http::header::{REFRESH, RETRY_AFTER};
 use axum::response::{IntoResponse as _, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::opened_mails::{self, OpenedMail};
 use super::parts::{notice_page, redirect, storage_error_page};
@@ -96,7 +96,7 @@ pub(super) async fn sealed_file(context: &MailPageContext) -> Result<Response, R
 }
 
 /// Download links for the proof of a fraud and the sealed mail, and the command that verifies them.
-fn fraud_evidence_links(context: &MailPageContext) -> Markup {
+fn fraud_evidence_links(context: &MailPageContext) -> Html {
     html! {
         h2 { (context.translate("fault-fraud-proof-title")) }
         p { (context.translate("fault-fraud-proof")) }

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::document;
 use super::request_context::{MailPageContext, MailState};
@@ -15,7 +15,7 @@ pub(super) fn page(
     status: StatusCode,
     title: &str,
     subpath: &str,
-    content: &Markup,
+    content: &Html,
 ) -> Response {
     document(&context.presentation, status, title, &format!("{}{subpath}", context.root_path()), content)
 }
@@ -26,7 +26,7 @@ pub(super) fn redirect(context: &MailPageContext, subpath: &str) -> Response {
 }
 
 /// Sender and deadline. It is short, so that a button below it is on a phone's first screen.
-pub(super) fn summary(context: &MailPageContext) -> Markup {
+pub(super) fn summary(context: &MailPageContext) -> Html {
     let (texts, delivery, state) = (&context.presentation.texts, &context.delivery, context.mail_state());
     let name = context.sent_mail.as_ref().map_or("", |mail| &mail.options.sender_name);
     let remaining = texts.remaining_time(context.now, delivery.expires);
@@ -51,7 +51,7 @@ pub(super) fn summary(context: &MailPageContext) -> Markup {
 }
 
 /// What follows a page's form: all that accepting means, and the remaining facts.
-pub(super) fn details(context: &MailPageContext) -> Markup {
+pub(super) fn details(context: &MailPageContext) -> Html {
     let texts = &context.presentation.texts;
     html! {
         @if context.mail_state() == MailState::Open {
@@ -78,7 +78,7 @@ pub(super) fn notice_page(
     context: &MailPageContext,
     status: StatusCode,
     text_id: &str,
-    extra_content: &Markup,
+    extra_content: &Html,
 ) -> Response {
     let title = context.translate(&format!("{text_id}-title"));
     page(
@@ -94,7 +94,7 @@ pub(super) fn storage_error_page(context: &MailPageContext) -> Response {
     notice_page(context, StatusCode::INTERNAL_SERVER_ERROR, "fault-storage", &html! {})
 }
 
-pub(super) fn sealed_mail_link(context: &MailPageContext) -> Markup {
+pub(super) fn sealed_mail_link(context: &MailPageContext) -> Html {
     html! {
         p.soft {
             a href=(context.path("/sealed")) { (context.translate("look-sealed")) }

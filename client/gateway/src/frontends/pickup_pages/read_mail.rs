@@ -13,7 +13,7 @@ use fairpost_mime::mail_viewer::{
     Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names,
 };
 use fairpost_mime::mime;
-use maud::{Markup, html};
+use maud::{Html, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::task::spawn_blocking;
 
@@ -129,7 +129,7 @@ async fn mail_page(context: &MailPageContext) -> Result<Response, ReadError> {
     Ok(layout::letter_document(&context.presentation, subject, &page_url, &content))
 }
 
-fn body(context: &MailPageContext, structure: &MailStructure, rendered: &RenderedMail) -> Markup {
+fn body(context: &MailPageContext, structure: &MailStructure, rendered: &RenderedMail) -> Html {
     // Content that can't be opened may have text, so such a mail must not be called empty.
     let has_unopened_content = [OmittedContent::Encrypted, OmittedContent::Wrapper]
         .iter()
@@ -147,7 +147,7 @@ fn body(context: &MailPageContext, structure: &MailStructure, rendered: &Rendere
 }
 
 /// What the page leaves out, with the download that has it all.
-fn omissions(context: &MailPageContext, rendered: &RenderedMail) -> Markup {
+fn omissions(context: &MailPageContext, rendered: &RenderedMail) -> Html {
     let text = |omission: &OmittedContent| match omission {
         OmittedContent::Encrypted => context.translate("read-encrypted"),
         OmittedContent::Wrapper => context.translate("read-wrapper"),
@@ -168,7 +168,7 @@ fn omissions(context: &MailPageContext, rendered: &RenderedMail) -> Markup {
     }
 }
 
-fn files(context: &MailPageContext, files: &[Attachment], rendered: &RenderedMail) -> Markup {
+fn files(context: &MailPageContext, files: &[Attachment], rendered: &RenderedMail) -> Html {
     let (mut attachments, mut pictures, mut sources) = (Vec::new(), Vec::new(), Vec::new());
     for (index, file) in files.iter().enumerate() {
         let url = context.path(&format!("/mail/files/{}", index + 1));
@@ -216,7 +216,7 @@ async fn acceptance_time(context: &MailPageContext, opened_mail: &OpenedMail) ->
 }
 
 /// Since when the mail counts as accepted, and how to answer it.
-fn acceptance_section(context: &MailPageContext, accepted_at: Option<Timestamp>) -> Markup {
+fn acceptance_section(context: &MailPageContext, accepted_at: Option<Timestamp>) -> Html {
     let texts = &context.presentation.texts;
     let address = context.delivery.reply_address(context.sent_mail.as_ref());
     html! {
@@ -234,7 +234,7 @@ fn acceptance_section(context: &MailPageContext, accepted_at: Option<Timestamp>)
 }
 
 /// The buttons that deliver or download the mail, and end the session.
-fn mail_actions(context: &MailPageContext, mail: &OpenedMail) -> Markup {
+fn mail_actions(context: &MailPageContext, mail: &OpenedMail) -> Html {
     let (config, texts) = (&context.pickup.gateway.config, &context.presentation.texts);
     let until = texts
         .last_whole_day(context.now, config.readable_until(&context.delivery, context.sent_mail.as_ref()));

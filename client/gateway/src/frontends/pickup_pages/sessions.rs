@@ -3,8 +3,8 @@
 //! A session is identified by a cookie of 256 random bits; the database has the cookie's digest.
 
 use fairpost::Timestamp;
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
+use rand::Rng as _;
 use sha2::{Digest as _, Sha256};
 
 use crate::frontends::pages::one_time_codes::HOUR;
@@ -15,7 +15,7 @@ const COOKIE: &str = "fairpost-mail";
 /// Starts a session for this mail, and returns the cookie's value.
 pub(super) async fn begin(store: &Store, link: &str, now: Timestamp) -> store::Result<String> {
     let mut secret = [0; 32];
-    OsRng.fill_bytes(&mut secret);
+    os_rng().fill_bytes(&mut secret);
     let secret = hex::encode(secret);
     store.add_session(&digest(&secret), link, now.plus(HOUR)).await?;
     Ok(secret)

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use super::draft_state::{self, Version};
 use super::form::{FormView, Problem};
@@ -94,12 +94,12 @@ pub(super) async fn render(
                 }
             }
         }
-        script type="module" { (PreEscaped(layout::COMPOSE_SCRIPT)) }
+        script type="module" { (Html::from_already_escaped_const(layout::COMPOSE_SCRIPT)) }
     };
     layout::page(user, status, &title, &content)
 }
 
-fn options(user: &User, form: &FormView<'_>) -> Markup {
+fn options(user: &User, form: &FormView<'_>) -> Html {
     let (config, choice) = (&user.gateway().config, |value: &str, id| (value.to_owned(), user.translate(id)));
     let sender = user.mailbox(form.fields.get("from")).unwrap_or(&user.address);
     let mut factors =
@@ -155,7 +155,7 @@ fn attachments(
     path: &str,
     files: &[DraftFile],
     allowance: &UploadAllowance,
-) -> Markup {
+) -> Html {
     let label = if form.fields.is_mailing() { "mailing-common-files" } else { "read-files" };
     html! {
         h2 { label for="files" { (user.translate(label)) } }
@@ -180,7 +180,7 @@ fn attachments(
     }
 }
 
-pub(super) fn file_link(user: &User, draft_path: &str, file: &DraftFile) -> Markup {
+pub(super) fn file_link(user: &User, draft_path: &str, file: &DraftFile) -> Html {
     html! {
         span {
             a href={ (draft_path) "/files/" (file.id) } download[!is_pdf(file)]

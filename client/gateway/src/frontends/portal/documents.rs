@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use fairpost::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::visit::{Failure, PageResult, User};
 use super::{layout, search};
@@ -52,7 +52,7 @@ impl Documents {
     }
 
     /// Asks for the second file, without which a certificate does not prove the content.
-    pub(super) fn download_prompt(&self, user: &User, mail: &Mail) -> Markup {
+    pub(super) fn download_prompt(&self, user: &User, mail: &Mail) -> Html {
         html! {
             @if let Some(kind) = self.separate_letter.filter(|_| mail.stage.is_end()) {
                 p.note { (user.translate("portal-keep-sealed")) " " (link(user, mail, kind)) }
@@ -60,7 +60,7 @@ impl Documents {
         }
     }
 
-    pub(super) fn list(&self, user: &User, mail: &Mail) -> Markup {
+    pub(super) fn list(&self, user: &User, mail: &Mail) -> Html {
         let (config, has_ended) = (&user.gateway().config, mail.stage.is_end());
         let has_letter_inside = self.has_readable_content && self.separate_letter.is_none();
         let certificate_hint = if has_letter_inside {
@@ -136,13 +136,13 @@ fn opening_expiry(user: &User, mail: &Mail) -> Option<String> {
     Some(if depends_on_outcome { user.translate_with("portal-kept-unanswered", "time", date) } else { date })
 }
 
-fn link(user: &User, mail: &Mail, kind: &str) -> Markup {
+fn link(user: &User, mail: &Mail, kind: &str) -> Html {
     let label = user.translate(&format!("portal-evidence-{kind}"));
     html! { a href={ "/mails/" (mail.exchange) "/evidence/" (kind) } { (label) } }
 }
 
 /// Offers a certificate in the portal's language, if the mail has another one.
-fn translation_link(user: &User, mail: &Mail, kind: &str) -> Markup {
+fn translation_link(user: &User, mail: &Mail, kind: &str) -> Html {
     let code = user.texts.code();
     html! {
         @if user.gateway().texts.get(&mail.language).code() != code {

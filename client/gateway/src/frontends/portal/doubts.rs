@@ -7,7 +7,7 @@ use fairpost::seal::email::FileKind;
 use fairpost::{Address, Timestamp};
 use fairpost_common::text::sanitized_line;
 use futures::future::try_join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::task::spawn_blocking;
 
 use super::letter::Letter;
@@ -25,11 +25,7 @@ const MAX_QUOTED_CHARS: usize = 500;
 const MAX_COMPARED_MAILS: u32 = 200;
 const CONCURRENT_READS: usize = 16;
 
-pub(super) async fn render_warnings(
-    user: &User,
-    fields: &Fields,
-    letter: &Letter,
-) -> Result<Markup, Failure> {
+pub(super) async fn render_warnings(user: &User, fields: &Fields, letter: &Letter) -> Result<Html, Failure> {
     let mut warnings = send_again::warnings(user, fields);
     let words = ["to", "copy_to"].map(|name| ambiguous_words(fields.get(name))).concat().join("; ");
     if !words.is_empty() {

@@ -1,6 +1,6 @@
 //! Finds a user's draft, and says how far it has been saved and sent.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::session;
 use super::visit::{Failure, User};
@@ -55,7 +55,7 @@ pub(super) async fn sent_mails(user: &User, draft: &Draft) -> Result<Vec<Mail>, 
     Ok(mails)
 }
 
-pub(super) fn partly_sent_notice(user: &User, sent_mails: &[Mail]) -> Markup {
+pub(super) fn partly_sent_notice(user: &User, sent_mails: &[Mail]) -> Html {
     let recipients = sent_mails.iter().map(|mail| mail.recipient.as_str()).collect::<Vec<_>>().join(", ");
     html! {
         @if !sent_mails.is_empty() { p.note { (user.translate_with("portal-partly-sent", "recipients", recipients)) } }

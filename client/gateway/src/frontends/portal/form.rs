@@ -3,7 +3,7 @@
 use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::http::header::CONTENT_TYPE;
-use maud::{Markup, html};
+use maud::{Html, html};
 use url::form_urlencoded;
 
 use super::upload::{MAX_FIELDS, MAX_TEXT_BYTES, Upload};
@@ -46,7 +46,7 @@ impl FormView<'_> {
     }
 
     /// All problems, each linked to its field.
-    pub(super) fn problem_summary(&self) -> Markup {
+    pub(super) fn problem_summary(&self) -> Html {
         html! {
             @if !self.problems.is_empty() {
                 .alert role="alert" {
@@ -58,11 +58,11 @@ impl FormView<'_> {
         }
     }
 
-    pub(super) fn hidden(&self, name: &str) -> Markup {
+    pub(super) fn hidden(&self, name: &str) -> Html {
         html! { input type="hidden" name=(name) value=(self.fields.get(name)); }
     }
 
-    pub(super) fn input(&self, name: &str, kind: &str, label: &str, hint: Option<&str>) -> Markup {
+    pub(super) fn input(&self, name: &str, kind: &str, label: &str, hint: Option<&str>) -> Html {
         self.input_with_hint_text(name, kind, label, self.translate(hint))
     }
 
@@ -73,7 +73,7 @@ impl FormView<'_> {
         kind: &str,
         label: &str,
         hint: Option<String>,
-    ) -> Markup {
+    ) -> Html {
         let autocomplete = match name {
             "address" => "username",
             "code" => "one-time-code",
@@ -87,7 +87,7 @@ impl FormView<'_> {
         self.field(name, label, hint, &control)
     }
 
-    pub(super) fn textarea(&self, name: &str, rows: u8, label: &str, hint: Option<&str>) -> Markup {
+    pub(super) fn textarea(&self, name: &str, rows: u8, label: &str, hint: Option<&str>) -> Html {
         // The area grows with its text, so that a pasted list can be seen and corrected.
         let rows = self.fields.untrimmed(name).lines().take(MAX_TEXTAREA_ROWS).count().max(rows.into());
         // Browsers drop the first line break.
@@ -105,7 +105,7 @@ impl FormView<'_> {
         label: &str,
         hint: Option<&str>,
         choices: &[(String, String)],
-    ) -> Markup {
+    ) -> Html {
         let control = html! {
             select id=(name) name=(name) aria-describedby={ (name) "-help" }
                 aria-invalid=[self.problem(name).map(|_| "true")] {
@@ -121,7 +121,7 @@ impl FormView<'_> {
         id.map(|id| self.context.translate(id))
     }
 
-    fn field(&self, name: &str, label: &str, hint: Option<String>, control: &Markup) -> Markup {
+    fn field(&self, name: &str, label: &str, hint: Option<String>, control: &Html) -> Html {
         html! {
             .field data-field=(name) {
                 label for=(name) { (self.context.translate(label)) }

@@ -2,10 +2,10 @@
 
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LANGUAGE, CONTENT_SECURITY_POLICY};
-use axum::response::{Html, IntoResponse as _, Response};
+use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use sha2::{Digest as _, Sha256};
 
 use super::visit::{RequestContext, local_path};
@@ -16,7 +16,7 @@ const STYLE: &str = concat!(include_str!("style.css"), include_str!("mailing/sty
 pub(super) const COMPOSE_SCRIPT: &str = include_str!("compose.js");
 pub(super) const PROGRESS_SCRIPT: &str = include_str!("mailing/progress.js");
 
-pub(super) fn page(context: &RequestContext, status: StatusCode, title: &str, content: &Markup) -> Response {
+pub(super) fn page(context: &RequestContext, status: StatusCode, title: &str, content: &Html) -> Response {
     let (brand, language) = (&context.brand, context.texts.code());
     let style =
         format!("{STYLE}:root{{--brand:{};--on-brand:{}}}", brand.css_color(), brand.css_text_color());
@@ -28,7 +28,7 @@ pub(super) fn page(context: &RequestContext, status: StatusCode, title: &str, co
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) " · " (brand.displayed_organization().name) }
                 link rel="icon" href="data:,";
-                style { (PreEscaped(&style)) }
+                style { (Html::from_already_escaped(style.clone())) }
             }
             body { (header(context)) main { (content) } (footer(context)) }
         }
@@ -41,7 +41,7 @@ pub(super) fn page(context: &RequestContext, status: StatusCode, title: &str, co
          style-src 'sha256-{style}'; script-src 'sha256-{compose}' 'sha256-{progress}'"
     );
     let headers = [(CONTENT_SECURITY_POLICY, policy.as_str()), (CONTENT_LANGUAGE, language)];
-    (status, headers, Html(page.into_string())).into_response()
+    (status, headers, axum::response::Html(page.into_string())).into_response()
 }
 
 /// A narrow page with one purpose.
@@ -49,7 +49,7 @@ pub(super) fn dialog(
     context: &RequestContext,
     status: StatusCode,
     title_id: &str,
-    content: &Markup,
+    content: &Html,
 ) -> Response {
     let title = context.translate(title_id);
     page(context, status, &title, &html! { .card.dialog { h1 { (title) } (content) } })
@@ -68,7 +68,7 @@ pub(super) fn notice(
     dialog(context, status, title_id, &content)
 }
 
-pub(super) fn logo_and_name(brand: &Brand) -> Markup {
+pub(super) fn logo_and_name(brand: &Brand) -> Html {
     html! {
         @if let Some(logo) = &brand.displayed_organization().logo {
             img src={ "data:" (logo.media_type()) ";base64," (BASE64_STANDARD.encode(logo.bytes())) } alt="";
@@ -77,7 +77,7 @@ pub(super) fn logo_and_name(brand: &Brand) -> Markup {
     }
 }
 
-fn header(context: &RequestContext) -> Markup {
+fn header(context: &RequestContext) -> Html {
     let pages = [
         ("/", "portal-sent-mail"),
         ("/mailings", "mailing-list"),
@@ -110,7 +110,7 @@ fn header(context: &RequestContext) -> Markup {
     }
 }
 
-fn footer(context: &RequestContext) -> Markup {
+fn footer(context: &RequestContext) -> Html {
     let brand = &context.brand;
     html! {
         footer {
@@ -156,7 +156,7 @@ pub(super) fn status(context: &RequestContext, mail: &Mail, needs_attention: boo
     }
 }
 
-pub(super) fn badge(context: &RequestContext, mail: &Mail, needs_attention: bool) -> Markup {
+pub(super) fn badge(context: &RequestContext, mail: &Mail, needs_attention: bool) -> Html {
     let (class, name) = status(context, mail, needs_attention);
     html! { span.badge.(class) { (name) } }
 }
@@ -174,7 +174,7 @@ pub(super) fn subject(context: &RequestContext, subject: &str) -> String {
 }
 
 /// Renders pairs of a label's text id and a value. Empty values are left out.
-pub(super) fn definition_list(context: &RequestContext, facts: &[(&str, String)]) -> Markup {
+pub(super) fn definition_list(context: &RequestContext, facts: &[(&str, String)]) -> Html {
     html! {
         dl {
             @for (label, value) in facts { @if !value.is_empty() { dt { (context.translate(label)) } dd { (value) } } }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use axum::Extension;
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::form::{FormView, Problem};
 use super::layout;
@@ -154,7 +154,7 @@ pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
     Ok(layout::page(&user, status, &title, &content))
 }
 
-fn filter_form(user: &User, scopes: &[AddressOrDomain], problems: &[Problem], is_filtered: bool) -> Markup {
+fn filter_form(user: &User, scopes: &[AddressOrDomain], problems: &[Problem], is_filtered: bool) -> Html {
     let form = FormView { context: user, fields: &user.query, problems };
     let mut statuses = vec![
         (String::new(), user.translate("portal-all")),
@@ -187,7 +187,7 @@ pub(super) fn table(
     mails: &[Mail],
     attention_ids: &[String],
     replacements: &Replacements,
-) -> Markup {
+) -> Html {
     html! {
         table {
             thead { tr {

@@ -8,7 +8,7 @@ use axum::response::Response;
 use fairpost::Timestamp;
 use fairpost_common::text::sanitized_line;
 use fairpost_mime::dsn::Cause;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::documents::Documents;
 use super::form::{self, FormView, Problem};
@@ -147,7 +147,7 @@ fn attention_version(mail: &Mail, entries: &[TimelineEntry]) -> String {
     format!("{}-{}", mail.stage.name(), problem.map_or(0, |entry| entry.at.millis()))
 }
 
-fn result_of_action(user: &User, mail: &Mail, entries: &[TimelineEntry]) -> Markup {
+fn result_of_action(user: &User, mail: &Mail, entries: &[TimelineEntry]) -> Html {
     let reminder = entries.iter().rfind(|entry| entry.step == TimelineEventKind::Reminded);
     let reminded_at = reminder.map(|entry| user.texts.date(entry.at)).unwrap_or_default();
     let (class, id) = match (user.query.get("done"), mail.stage.is_end()) {

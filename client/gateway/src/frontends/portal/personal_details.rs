@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::letter::Letter;
 use super::send_again::ORIGINAL_RECIPIENT_FIELD;
@@ -19,7 +19,7 @@ type Detail = (&'static str, String);
 
 /// Warns if a draft that was copied from a sent mail goes to somebody else, but still has details of the original's
 /// recipient.
-pub(super) fn warning(user: &User, draft: &Draft, letter: &Letter) -> Markup {
+pub(super) fn warning(user: &User, draft: &Draft, letter: &Letter) -> Html {
     let original = draft.progress.original.as_ref();
     let original_recipient = original
         .map(|original| original.recipient.as_str())

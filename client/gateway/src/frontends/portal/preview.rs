@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use fairpost::Address;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::draft_state::{self, Version};
 use super::letter::Letter;
@@ -91,7 +91,7 @@ pub(super) fn letter_card(
     subject: &str,
     text: &str,
     files: &[DraftFile],
-) -> Markup {
+) -> Html {
     html! {
         section.card {
             h2 { (user.translate("portal-your-letter")) }
@@ -110,7 +110,7 @@ pub(super) fn invitation(
     language: &str,
     recipient: &Address,
     preview: &Preview,
-) -> Markup {
+) -> Html {
     let (config, (brand, texts)) =
         (&user.gateway().config, user.gateway().brand_and_texts(Some(sender), language));
     let invitation = RecipientInvitationMail {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::visit::{Failure, User};
 use super::{draft_state, layout, session};
@@ -55,7 +55,7 @@ impl Replaceable {
         Ok(Some(Self { mail, is_preselected }))
     }
 
-    pub(super) fn checkbox(&self, user: &User) -> Markup {
+    pub(super) fn checkbox(&self, user: &User) -> Html {
         html! {
             label.check {
                 input type="checkbox" name="replaces" value="yes" checked[self.is_preselected]
@@ -125,6 +125,6 @@ pub(super) fn remark(user: &User, copy: &Mail) -> String {
     user.texts.format("portal-sent-again", &variables)
 }
 
-pub(super) fn links(user: &User, class: &str, copies: &[Mail]) -> Markup {
+pub(super) fn links(user: &User, class: &str, copies: &[Mail]) -> Html {
     html! { @for copy in copies { p class=(class) { a href={ "/mails/" (copy.exchange) } { (remark(user, copy)) } } } }
 }

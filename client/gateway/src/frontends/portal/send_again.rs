@@ -8,7 +8,7 @@ use std::io::{self, Read as _};
 use axum::Extension;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::task::spawn_blocking;
 
 use super::draft_state::{self, MAX_DRAFTS};
@@ -29,7 +29,7 @@ pub(super) const OMISSION_FIELDS: [(&str, &str); 3] = [
 /// The hidden field with the recipient for whom the copied files were meant. Version 0.6.0 records nothing else.
 pub(super) const ORIGINAL_RECIPIENT_FIELD: &str = "copied_for";
 
-pub(super) fn button(user: &User, mail: &Mail) -> Markup {
+pub(super) fn button(user: &User, mail: &Mail) -> Html {
     html! {
         @if user.may_send() {
             form method="post" action={ "/mails/" (mail.exchange) "/again" } {

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use fairpost::{Address, Span};
 use maud::html;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::form::{self, FormView};
 use super::sign_in_page::{page, user_address};
@@ -75,7 +75,7 @@ async fn send_code(context: &RequestContext, user: &Address, fields: &Fields) ->
         return Ok(code_page(context, StatusCode::TOO_MANY_REQUESTS, fields, Some(problem)));
     }
     let browser_id = context.cookie(BROWSER_COOKIE).map_or_else(random_id, str::to_owned);
-    let digit_groups = [(); 3].map(|()| format!("{:03}", rand::rngs::OsRng.gen_range(0..1000)));
+    let digit_groups = [(); 3].map(|()| format!("{:03}", fairpost_proto::os_rng().random_range(0..1000)));
     let digest = session::digest(&[&browser_id, user.as_str(), &digit_groups.concat()]);
     context
         .store()

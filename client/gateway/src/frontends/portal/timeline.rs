@@ -1,6 +1,6 @@
 //! A mail's timeline as its firm sees it: what happened on its way, and who did what.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout;
 use super::visit::User;
@@ -8,7 +8,7 @@ use crate::common::idn::display_address;
 use crate::model::{Mail, Outage, Stage, TimelineEntry, TimelineEventKind, reference};
 use crate::storage::store::staff_actions::{SUPPORT_ACTOR, StaffAction, StaffEntry};
 
-pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], actions: &[StaffEntry]) -> Markup {
+pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], actions: &[StaffEntry]) -> Html {
     // An archived mail may have lost its `sent_by`, so the sender need not be its author.
     let author = sent_by(mail).or_else(|| (!mail.is_archived).then(|| display_address(mail.sender.as_str())));
     let mut events = vec![(mail.created, None, user.translate("portal-submitted"), author, false)];

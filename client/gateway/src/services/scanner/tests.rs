@@ -5,7 +5,7 @@ use std::fs;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairpost_fixtures::clamd::{Clamd, FINDING, MARKER};
-use rand::Rng as _;
+use rand::RngExt as _;
 use sha2::{Digest as _, Sha256};
 
 use super::*;
@@ -168,7 +168,7 @@ async fn files_are_found_however_they_are_wrapped() {
         for depth in 0..5 {
             let mut entities = [encode(&file), encode(&file[1..])];
             for _ in 0..depth {
-                let wrap = wrappers[random.gen_range(0..wrappers.len())];
+                let wrap = wrappers[random.random_range(0..wrappers.len())];
                 entities = entities.map(|entity| wrap(&entity));
             }
             let [infected, harmless] = entities;

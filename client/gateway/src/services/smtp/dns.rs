@@ -57,7 +57,8 @@ async fn query_resolver(resolver: SocketAddr, name: &str, kind: TYPE) -> anyhow:
     let mut query = Packet::new_query(rand::random());
     query.set_flags(PacketFlag::RECURSION_DESIRED);
     query.questions.push(Question::new(Name::new(name)?, kind.into(), CLASS::IN.into(), false));
-    *query.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: MAX_REPLY_BYTES, version: 0 });
+    *query.opt_mut() =
+        Some(OPT { opt_codes: Vec::new(), udp_packet_size: MAX_REPLY_BYTES, version: 0, flags: 0 });
     let bind_address: IpAddr =
         if resolver.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((bind_address, 0)).await?;

@@ -16,9 +16,9 @@ use fairpost_proto::armor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 use zeroize::Zeroizing;
 
 use super::connection::Connection;
@@ -184,8 +184,5 @@ fn tls_connector(ca_file: Option<&Path>) -> anyhow::Result<TlsConnector> {
         !roots.is_empty(),
         "no CA certificate in PEM was found, as UTF-8 or as UTF-16 with a byte order mark"
     );
-    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
-    let config =
-        config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
-    Ok(Arc::new(config).into())
+    Ok(Arc::new(fairpost_api::tls::web_pki_client_config(roots)).into())
 }

@@ -186,7 +186,10 @@ async fn a_sealed_mail_leads_to_its_page() {
     let subject = format!("Einschreiben von anna@example.org - Sendungsnummer {:.16}", sent.exchange);
     assert_eq!(parsed.subject(), Some(&*subject));
     assert_eq!(parsed.message_id(), Some(message_id(&gateway.config, &sent).as_str()));
-    assert_eq!(parsed.header_raw(SEALED_MARKER_FIELD).map(str::trim), Some("certified.example.org"));
+    assert_eq!(
+        parsed.headers().get(SEALED_MARKER_FIELD).unwrap().raw_value().trim_ascii(),
+        b"certified.example.org"
+    );
     let page = format!("https://pickup.example.org/m/{link}");
     assert!(parsed.body_text(0).unwrap().contains(&page));
     assert!(parsed.body_html(0).unwrap().contains(&format!("\">{page}</a>")));

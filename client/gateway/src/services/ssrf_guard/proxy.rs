@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
 use anyhow::anyhow;
-use fairpost_api::tls::{HttpProxy, Target};
+use fairpost_api::tls::{HttpProxy, Target, web_pki_client_config};
 use futures::future::select_ok;
 use hyper::header::{HOST, HeaderValue, USER_AGENT};
 use hyper_util::rt::TokioIo;
@@ -17,8 +17,8 @@ use reqwest::{Body, Request, RequestBuilder, Response, Url};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 use url::Position;
 
 use super::{AddressFilter, resolve};
@@ -64,10 +64,7 @@ async fn connect(
     addresses.truncate(MAX_ADDRESSES);
     // Many proxies have no route for IPv6.
     addresses.sort_by_key(SocketAddr::is_ipv6);
-    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let config = web_pki_client_config(roots);
     let (tls, name) = (TlsConnector::from(Arc::new(config)), ServerName::try_from(target.host().to_owned())?);
     let attempts: Vec<_> = addresses.iter().map(|address| Box::pin(TcpStream::connect(*address))).collect();
     let direct = Box::pin(async {
@@ -130,8 +127,13 @@ mod tests {
         let mut roots = RootCertStore::empty();
         roots.add(certified.cert.der().clone()).unwrap();
         let key = certified.signing_key.serialize_der().try_into().unwrap();
-        let config =
-            ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certified.cert.into()], key);
+        let config = ServerConfig::builder_with_provider(
+            web_pki_client_config(RootCertStore::empty()).crypto_provider().clone(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![certified.cert.into()], key);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let task = tokio::spawn(async move {
@@ -157,7 +159,11 @@ mod tests {
         assert_eq!(refused.to_string(), NOT_PUBLIC);
 
         let stream = connect(&proxy, &target, |address| address.is_loopback(), roots).await.unwrap();
-        let request = reqwest::Client::new().post(format!("https://{target}/hook?a=b")).body("event");
+        let request = crate::common::network::http_client()
+            .build()
+            .unwrap()
+            .post(format!("https://{target}/hook?a=b"))
+            .body("event");
         let response = send_over(stream, request.build().unwrap()).await.unwrap();
         assert_eq!(response.text().await.unwrap(), "thanks");
         let requests = task.await.unwrap().unwrap();
@@ -169,7 +175,7 @@ mod tests {
     #[tokio::test]
     async fn the_environment_selects_the_proxy() {
         if let Ok(url) = std::env::var("WEBHOOK_UNDER_TEST") {
-            let client = reqwest::Client::builder().no_proxy().build().unwrap();
+            let client = crate::common::network::http_client().no_proxy().build().unwrap();
             let error = send(client.post(url), |_| true).await.unwrap_err().to_string();
             assert!(error.contains("through the proxy in HTTPS_PROXY: invalid peer certificate"), "{error}");
             return;

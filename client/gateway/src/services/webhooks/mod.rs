@@ -24,7 +24,6 @@ use std::time::Duration;
 use anyhow::Context as _;
 use fairpost::{Span, Timestamp};
 use futures::future::join_all;
-use rand::Rng as _;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use tokio::time::timeout;
@@ -151,7 +150,7 @@ impl Webhooks {
             let Some(permit) = CallPermit::try_acquire(&self.calls_in_flight, &call.webhook) else {
                 // The longer the endpoint's backlog, the less often each waiting call tries to get a permit.
                 let max_jitter_seconds = self.endpoints.count_pending(&call.webhook).await? / 4;
-                let delay = Span::from_seconds(1 + rand::thread_rng().gen_range(0..=max_jitter_seconds));
+                let delay = Span::from_seconds(1 + rand::random_range(0..=max_jitter_seconds));
                 self.endpoints.set_next_attempt(&call, Some(now.plus(delay))).await?;
                 continue;
             };
@@ -224,7 +223,7 @@ impl Webhooks {
         }
         let delay = RETRY_DELAYS.get(call.tries as usize).map(|delay| {
             // Jitter spreads the retries of calls that failed together.
-            let delay = delay + rand::thread_rng().gen_range(0..=delay / 10);
+            let delay = delay + rand::random_range(0..=delay / 10);
             Span::from_seconds(delay.max(failure.retry_after_seconds.min(MAX_RETRY_AFTER_SECONDS)))
         });
         Ok(self.endpoints.set_next_attempt(call, delay.map(|delay| now.plus(delay))).await?)

@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use hmac::{Hmac, Mac as _};
-use rand::RngCore as _;
-use rand::rngs::OsRng;
+use fairpost_proto::os_rng;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use rand::Rng as _;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
@@ -13,7 +13,7 @@ const SECRET_PREFIX: &str = "whsec_";
 /// Generates a secret in the format that receivers' libraries expect.
 pub(crate) fn new_secret() -> Zeroizing<String> {
     let mut secret = Zeroizing::new([0; 32]);
-    OsRng.fill_bytes(secret.as_mut());
+    os_rng().fill_bytes(secret.as_mut());
     Zeroizing::new(format!("{SECRET_PREFIX}{}", BASE64_STANDARD.encode(*secret)))
 }
 

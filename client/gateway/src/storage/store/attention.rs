@@ -1,6 +1,7 @@
 //! The mark on mails that need their sender's attention. A failure or a report sets it. A user clears it, also
 //! by sending a replacement.
 
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Result, Store, mailings, millis, pad_to_power_of_two, placeholders};
@@ -26,7 +27,8 @@ impl Store {
         let placeholders: String = (1..=mails.len()).map(|index| format!(", ${index}")).collect();
         // Not `= 1`, which would let the planner scan the index of all marked mails.
         let query = format!("SELECT id FROM mails WHERE id IN (''{placeholders}) AND attention > 0");
-        let query = mails.iter().fold(sqlx::query(&query), |query, mail| query.bind(&mail.id));
+        let query =
+            mails.iter().fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, mail| query.bind(&mail.id));
         self.database.fetch_all(query).await?.iter().map(|row| row.try_get("id")).collect()
     }
 
@@ -38,7 +40,7 @@ impl Store {
              AND EXISTS (SELECT 1 FROM mails WHERE id = $1 AND {HAS_VERDICT})"
         );
         for update in [update_row.as_str(), "UPDATE mails SET attention = 0 WHERE id = $1"] {
-            self.database.execute(sqlx::query(update).bind(id)).await?;
+            self.database.execute(sqlx::query(AssertSqlSafe(update)).bind(id)).await?;
         }
         Ok(())
     }
@@ -87,8 +89,8 @@ impl Store {
              ORDER BY happened",
             placeholders(pad_to_power_of_two(exchanges).count())
         );
-        let query =
-            pad_to_power_of_two(exchanges).fold(sqlx::query(&query), |query, exchange| query.bind(exchange));
+        let query = pad_to_power_of_two(exchanges)
+            .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, exchange| query.bind(exchange));
         let mut replacements = Vec::new();
         for row in self.database.fetch_all(query).await? {
             if let Some(replacement) = self.mail(row.try_get("detail")?).await? {

@@ -1,6 +1,7 @@
 //! Finds mails by their recipient, in any letter case, whoever sent them.
 
 use fairpost::{Address, Timestamp, Verdict};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Result, Store, millis};
@@ -32,7 +33,7 @@ impl Store {
             columns!(deliveries),
             super::mailings::is_sendable_sql()
         );
-        let query = sqlx::query(&query).bind(recipient.as_str().to_ascii_lowercase());
+        let query = sqlx::query(AssertSqlSafe(query.as_str())).bind(recipient.as_str().to_ascii_lowercase());
         let query = query.bind(i64::from(Verdict::Released.code())).bind(millis(now));
         self.fetch_deliveries(query.bind(i64::from(limit))).await
     }

@@ -1,6 +1,7 @@
 //! What the steps of the hourly cleanup share, and when it last completed on any gateway.
 
 use fairpost::Span;
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Database, Result, Store, millis, placeholders, time};
@@ -19,7 +20,7 @@ impl Store {
             "DELETE FROM {table} WHERE {condition} \
              AND {key} IN (SELECT {key} FROM {table} WHERE {condition} LIMIT 10000)"
         );
-        while self.database.execute(sqlx::query(&delete).bind(value)).await? > 0 {}
+        while self.database.execute(sqlx::query(AssertSqlSafe(delete.as_str())).bind(value)).await? > 0 {}
         Ok(())
     }
 
@@ -35,7 +36,7 @@ impl Store {
             "SELECT exchange, (SELECT COUNT(*) FROM mails WHERE exchange = {table}.exchange) AS number FROM {table} \
              WHERE has_mail = 0 AND {column} < $1 ORDER BY {column} LIMIT 256"
         );
-        let rows = self.database.fetch_all(sqlx::query(&query).bind(before)).await?;
+        let rows = self.database.fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(before)).await?;
         let (mut with_mail, mut without_mail) = (Vec::<String>::new(), Vec::new());
         for row in &rows {
             let list = if row.try_get::<i64, _>("number")? > 0 { &mut with_mail } else { &mut without_mail };
@@ -47,7 +48,11 @@ impl Store {
                 placeholders(with_mail.len())
             );
             self.database
-                .execute(with_mail.iter().fold(sqlx::query(&mark), |mark, exchange| mark.bind(exchange)))
+                .execute(
+                    with_mail.iter().fold(sqlx::query(AssertSqlSafe(mark.as_str())), |mark, exchange| {
+                        mark.bind(exchange)
+                    }),
+                )
                 .await?;
         }
         Ok((!rows.is_empty()).then_some(without_mail))
@@ -61,7 +66,9 @@ impl Database {
         let on_conflict = if is_complete { "UPDATE SET completed = $1" } else { "NOTHING" };
         let upsert =
             format!("INSERT INTO cleanups (id, completed) VALUES (1, $1) ON CONFLICT (id) DO {on_conflict}");
-        self.execute(sqlx::query(&upsert).bind(millis(self.now().await?))).await.map(drop)
+        self.execute(sqlx::query(AssertSqlSafe(upsert.as_str())).bind(millis(self.now().await?)))
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn cleanup_age(&self) -> Result<Span> {

@@ -4,6 +4,7 @@
 use anyhow::{Context as _, ensure};
 use fairpost::{Span, Timestamp};
 use serde::Serialize;
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::usage::SHARDS;
@@ -119,7 +120,10 @@ impl Store {
         let query = format!(
             "SELECT identity FROM customers WHERE {address_filter} AND {created_filter} ORDER BY address"
         );
-        let rows = self.database.fetch_with_scan_timeout(sqlx::query(&query).bind(domain)).await?;
+        let rows = self
+            .database
+            .fetch_with_scan_timeout(sqlx::query(AssertSqlSafe(query.as_str())).bind(domain))
+            .await?;
         rows.iter().map(|row| row.try_get("identity")).collect()
     }
 
@@ -253,7 +257,7 @@ impl Store {
     pub(super) async fn execute_all(&self, statements: &[String], key: &str) -> Result<()> {
         let mut transaction = self.database.begin().await?;
         for statement in statements {
-            sqlx::query(statement).bind(key).execute(&mut *transaction).await?;
+            sqlx::query(AssertSqlSafe(statement.as_str())).bind(key).execute(&mut *transaction).await?;
         }
         transaction.commit().await
     }
@@ -288,7 +292,11 @@ impl Database {
     pub async fn preview_closing_at(&self, domain: &str, at: Option<Timestamp>) -> Result<Closing> {
         let count = async |table: &str, condition: &str| {
             let query = format!("SELECT COUNT(*) AS number FROM {table} WHERE {condition}");
-            read_count(&self.fetch_with_scan_timeout(sqlx::query(&query).bind(domain)).await?)
+            read_count(
+                &self
+                    .fetch_with_scan_timeout(sqlx::query(AssertSqlSafe(query.as_str())).bind(domain))
+                    .await?,
+            )
         };
         let ([owner_filter, address_filter], created_filter) =
             (["owner", "address"].map(in_domain_sql), not_after_sql("created", at));

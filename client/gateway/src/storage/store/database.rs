@@ -1,6 +1,5 @@
 //! Connections to SQLite or PostgreSQL. Every statement goes through here, so that none can wait forever.
 
-use std::borrow::Cow;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -11,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use fairpost::Timestamp;
 use futures::future::BoxFuture;
+use sqlx::AssertSqlSafe;
 use sqlx::any::{AnyArguments, AnyConnectOptions, AnyPoolOptions, AnyRow, install_default_drivers};
 use sqlx::{Any, AnyConnection, AnyPool, Executor as _, Transaction};
 use tokio::sync::mpsc;
@@ -33,7 +33,7 @@ pub(crate) const MISSING_DATABASE: &str = "there is no database. If it was lost,
     if it is elsewhere, mount it or correct `data` and `database`. A new gateway gets one from `fairpost-gateway init` \
     or `fairpost-gateway migrate`";
 
-pub(super) type Query<'q> = sqlx::query::Query<'q, Any, AnyArguments<'q>>;
+pub(super) type Query<'q> = sqlx::query::Query<'q, Any, AnyArguments>;
 
 /// The gateway's database, without the key to its secrets. A clone is cheap.
 #[derive(Clone)]
@@ -346,7 +346,7 @@ impl Database {
     /// Begins a transaction without a time limit, for migrations and restores.
     pub(super) async fn begin(&self) -> Result<Transaction<'static, Any>> {
         match &self.0.sqlite {
-            Some((writer, _)) => writer.begin_with(Cow::Borrowed(BEGIN_IMMEDIATE)).await,
+            Some((writer, _)) => writer.begin_with(BEGIN_IMMEDIATE).await,
             None => {
                 let mut transaction = self.pool().begin().await?;
                 transaction.execute(LIFT_TIMEOUTS_SQL).await?;
@@ -398,7 +398,7 @@ pub(super) async fn database_now(connection: &mut AnyConnection) -> Result<Times
     if connection.backend_name() == "SQLite" {
         return Ok(fairpost::now());
     }
-    let row = sqlx::query(&format!("SELECT {POSTGRES_NOW}")).fetch_one(connection).await?;
+    let row = sqlx::query(AssertSqlSafe(format!("SELECT {POSTGRES_NOW}"))).fetch_one(connection).await?;
     sqlx::Row::try_get(&row, 0).map(super::time)
 }
 

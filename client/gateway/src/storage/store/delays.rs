@@ -1,6 +1,7 @@
 //! Finds the invitations and mailings that have waited for too long, and records who has heard of them.
 
 use fairpost::{Address, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::columns::MAIL_COLUMNS;
@@ -39,7 +40,8 @@ impl Store {
              AND g.started > $2) LIMIT {BATCH_SIZE}",
             is_unsent_sql(Delay::Unrecorded)
         );
-        self.fetch_mails(sqlx::query(&query).bind(millis(now)).bind(millis(cutoff))).await
+        self.fetch_mails(sqlx::query(AssertSqlSafe(query.as_str())).bind(millis(now)).bind(millis(cutoff)))
+            .await
     }
 
     pub(crate) async fn record_delay(&self, mail: &Mail, needs_notice: bool) -> Result<()> {
@@ -52,7 +54,8 @@ impl Store {
     /// The senders who have yet to be notified of a delay.
     pub(crate) async fn senders_with_unreported_delays(&self, now: Timestamp) -> Result<Vec<Address>> {
         let query = format!("SELECT DISTINCT sender FROM mails WHERE {}", is_unsent_sql(Delay::NoticeDue));
-        let rows = self.database.fetch_all(sqlx::query(&query).bind(millis(now))).await?;
+        let rows =
+            self.database.fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(millis(now))).await?;
         rows.iter().map(|row| address(row, "sender")).collect()
     }
 
@@ -69,9 +72,11 @@ impl Store {
             format!("SELECT {MAIL_COLUMNS} {from_mails} ORDER BY created, id LIMIT {limit}"),
             format!("SELECT COUNT(*) AS number {from_mails}"),
         ];
-        let [oldest_query, count_query] = queries
-            .each_ref()
-            .map(|query| sqlx::query(query).bind(millis(now)).bind(sender.as_str().to_ascii_lowercase()));
+        let [oldest_query, count_query] = queries.each_ref().map(|query| {
+            sqlx::query(AssertSqlSafe(query.as_str()))
+                .bind(millis(now))
+                .bind(sender.as_str().to_ascii_lowercase())
+        });
         let count = read_count(&self.database.fetch_all(count_query).await?)?;
         Ok((self.fetch_mails(oldest_query).await?, count as usize))
     }
@@ -91,7 +96,8 @@ impl Store {
         let query = format!(
             "SELECT id FROM mailings WHERE checked < started AND started <= $1 ORDER BY started DESC LIMIT {BATCH_SIZE}"
         );
-        let rows = self.database.fetch_all(sqlx::query(&query).bind(millis(cutoff))).await?;
+        let rows =
+            self.database.fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(millis(cutoff))).await?;
         rows.iter().map(|row| row.try_get("id")).collect()
     }
 

@@ -50,8 +50,8 @@ impl Store {
             format!("{verb} FROM timeline WHERE exchange = $1 AND happened >= $2 AND ({step_filter})")
         };
         let (select, delete) = (query("SELECT 1 AS number"), query("DELETE"));
-        let bind_actions = |text, since| {
-            let query = sqlx::query(text).bind(&mail.exchange).bind(millis(since));
+        let bind_actions = |text: &str, since| {
+            let query = sqlx::query(sqlx::AssertSqlSafe(text)).bind(&mail.exchange).bind(millis(since));
             query.bind(StaffAction::Withdraw.step()).bind(SUPPORT_ACTOR)
         };
         if self.database.fetch_optional(bind_actions(&select, verdict_at)).await?.is_none() {

@@ -1,6 +1,7 @@
 //! Whether an invitation may have left without a record (`queue::tests::restored`).
 
 use fairpost::Timestamp;
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Result, Store, millis, time};
@@ -43,7 +44,10 @@ impl Store {
              FROM return_paths WHERE id = $1 AND ({first_time_of_step} IN ('server_accepted', 'relayed', 'code_sent')) \
              BETWEEN offered AND COALESCE(({first_time_of_step} = 'invited'), $3) - 1 ON CONFLICT DO NOTHING"
         );
-        let insert = sqlx::query(&insert).bind(&mail.id).bind(&mail.exchange).bind(resent_at.map(millis));
+        let insert = sqlx::query(AssertSqlSafe(insert.as_str()))
+            .bind(&mail.id)
+            .bind(&mail.exchange)
+            .bind(resent_at.map(millis));
         self.database.execute(insert).await.map(drop)
     }
 

@@ -4,6 +4,7 @@
 //! events that are committed by then, under the lock of one row. No number appears after a higher one, and the writers
 //! of events share no lock (`api::tests::polling`).
 
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::paginated_queries::{EventRecord, event_conditions};
@@ -46,7 +47,7 @@ impl Store {
             "SELECT mail, stage, created, feed_number FROM api_events WHERE feed_number > $1 AND feed_number > 0\
              {clause} ORDER BY feed_number LIMIT $2"
         );
-        let query = sqlx::query(&query).bind(after).bind(i64::from(limit));
+        let query = sqlx::query(AssertSqlSafe(query.as_str())).bind(after).bind(i64::from(limit));
         let rows =
             self.database.fetch_all(values.into_iter().fold(query, |query, value| query.bind(value))).await?;
         rows.iter().map(|row| Ok((row.try_get("feed_number")?, EventRecord::read(row)?))).collect()
@@ -63,7 +64,7 @@ impl Store {
     async fn assign_feed_numbers(
         &self,
         domain: &str,
-        pending_sql: &str,
+        pending_sql: &'static str,
         assign_sql: &'static str,
     ) -> Result<u64> {
         if self.database.fetch_optional(sqlx::query(pending_sql).bind(domain)).await?.is_none() {

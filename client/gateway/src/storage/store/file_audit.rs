@@ -9,6 +9,7 @@ use fairpost_proto::cose::unverified_payload;
 use fairpost_proto::evidence::Nro;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::Store;
@@ -172,7 +173,9 @@ impl Store {
         let select = |table| format!("SELECT exchange FROM {table} WHERE exchange IN ({placeholders})");
         let query =
             self.database.tables_of_mails().await?.iter().map(select).collect::<Vec<_>>().join(" UNION ");
-        let query = names.iter().fold(sqlx::query(&query), |query, name| query.bind(exchange_of(name)));
+        let query = names
+            .iter()
+            .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, name| query.bind(exchange_of(name)));
         self.database.fetch_all(query).await?.iter().map(|row| row.try_get("exchange")).collect()
     }
 }

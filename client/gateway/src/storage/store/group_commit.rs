@@ -6,8 +6,6 @@
 //! - A caller gets its result only once the change is synced.
 //! - A change is made even if nobody waits for it any more.
 
-use std::borrow::Cow;
-
 use futures::future::BoxFuture;
 use sqlx::{Acquire as _, AnyConnection, AnyPool};
 use tokio::sync::{mpsc, oneshot};
@@ -63,7 +61,7 @@ async fn commit(pool: &AnyPool, changes: &mut [Box<dyn Change>]) -> sqlx::Result
 }
 
 async fn commit_on(connection: &mut AnyConnection, changes: &mut [Box<dyn Change>]) -> sqlx::Result<()> {
-    let mut transaction = sqlx::Connection::begin_with(connection, Cow::Borrowed(BEGIN_IMMEDIATE)).await?;
+    let mut transaction = sqlx::Connection::begin_with(connection, BEGIN_IMMEDIATE).await?;
     if let [only_change] = changes {
         let is_applied = only_change.apply(&mut transaction).await;
         return if is_applied { transaction.commit().await } else { transaction.rollback().await };

@@ -1,6 +1,7 @@
 //! Requests that came with an `Idempotency-Key`, and their responses.
 
 use fairpost::{Span, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::columns::MAIL_COLUMNS;
@@ -82,7 +83,9 @@ impl Store {
             count + 1,
             count + 2
         );
-        let query = message_ids.iter().fold(sqlx::query(&query), |query, id| query.bind(id.as_str()));
+        let query = message_ids
+            .iter()
+            .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, id| query.bind(id.as_str()));
         self.fetch_mails(query.bind(domain).bind(millis(arrived_at) - MAX_CLOCK_SKEW_MILLIS)).await
     }
 

@@ -2,6 +2,7 @@
 
 use fairpost::Timestamp;
 use sha2::{Digest as _, Sha256};
+use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
@@ -96,7 +97,8 @@ impl Store {
             "SELECT {MAIL_COLUMNS} FROM mails WHERE id IN ({})",
             placeholders(pad_to_power_of_two(ids).count())
         );
-        let query = pad_to_power_of_two(ids).fold(sqlx::query(&query), |query, id| query.bind(*id));
+        let query = pad_to_power_of_two(ids)
+            .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, id| query.bind(*id));
         self.fetch_mails(query).await
     }
 
@@ -134,7 +136,7 @@ impl Store {
         let (id, reason) = (id.to_owned(), reason.to_owned());
         let change = self.database.transact(|connection| {
             Box::pin(async move {
-                let update = sqlx::query(&update).bind(&id).bind(&reason);
+                let update = sqlx::query(AssertSqlSafe(update.as_str())).bind(&id).bind(&reason);
                 let Some(row) = update.fetch_optional(&mut *connection).await? else { return Ok(false) };
                 evidence::insert_timeline_entry(
                     connection,
@@ -266,8 +268,10 @@ pub(super) async fn advance_stage(
         "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND {stage_filter} \
          RETURNING {MAIL_COLUMNS}"
     );
-    let update =
-        sqlx::query(&query).bind(id).bind(stage.name()).bind(at.filter(|_| stage.is_end()).map(millis));
+    let update = sqlx::query(AssertSqlSafe(query.as_str()))
+        .bind(id)
+        .bind(stage.name())
+        .bind(at.filter(|_| stage.is_end()).map(millis));
     let Some(row) = update.fetch_optional(&mut *connection).await? else { return Ok(None) };
     let mail = read_without_subject(&row)?;
     let event = sqlx::query(

@@ -1,5 +1,6 @@
 //! Who is told of a mail's outcome besides its sender.
 
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Result, Store};
@@ -28,7 +29,7 @@ impl Store {
         options.insert("withdrawal_notice".to_owned(), reason.into());
         let update = format!("UPDATE mails SET options = $2 WHERE id = $1 AND {LACKS_VERDICT}");
         self.database
-            .execute(sqlx::query(&update).bind(id).bind(self.encrypt_json(&options)?))
+            .execute(sqlx::query(AssertSqlSafe(update.as_str())).bind(id).bind(self.encrypt_json(&options)?))
             .await
             .map(drop)
     }

@@ -4,6 +4,7 @@
 use anyhow::{Context as _, ensure};
 use fairpost::Timestamp;
 use fairpost_common::text::sanitized_line;
+use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
@@ -47,7 +48,7 @@ impl Store {
                 .database
                 .fetch_with_scan_timeout(query_with_period(
                     &new_record,
-                    &format!("SELECT COUNT(*) AS number {FROM_AFFECTED_MAILS}"),
+                    AssertSqlSafe(format!("SELECT COUNT(*) AS number {FROM_AFFECTED_MAILS}")),
                 ))
                 .await?,
         )?)
@@ -151,7 +152,12 @@ impl Store {
     /// When the database can't be read.
     pub async fn outage_records(&self) -> Result<Vec<OutageRecord>> {
         let query = format!("SELECT * FROM {} ORDER BY began, ended", self.all_outages_sql());
-        self.database.fetch_all(query_with_now(&query)).await?.iter().map(from_row).collect()
+        self.database
+            .fetch_all(query_with_now(AssertSqlSafe(query.as_str())))
+            .await?
+            .iter()
+            .map(from_row)
+            .collect()
     }
 
     /// Whether a certificate of this time may lack one of the mail's outages, its end or its correction.
@@ -174,7 +180,8 @@ impl Store {
              AND began < COALESCE(decided, expires) AND known.cluster IN ('', mails.cluster)",
             self.all_outages_sql()
         );
-        let rows = self.database.fetch_all(query_with_now(&query).bind(exchange)).await?;
+        let rows =
+            self.database.fetch_all(query_with_now(AssertSqlSafe(query.as_str())).bind(exchange)).await?;
         Ok(OutageRecord::merged_periods(rows.iter().map(from_row).collect::<Result<_>>()?))
     }
 
@@ -191,12 +198,12 @@ impl Store {
     }
 }
 
-fn query_with_now(query: &str) -> Query<'_> {
+fn query_with_now(query: impl sqlx::SqlSafeStr) -> Query<'static> {
     sqlx::query(query).bind(millis(fairpost::now()))
 }
 
 /// Binds the record's cluster, start and end as `$1` to `$3`.
-fn query_with_period<'q>(record: &OutageRecord, query: &'q str) -> Query<'q> {
+fn query_with_period(record: &OutageRecord, query: impl sqlx::SqlSafeStr) -> Query<'static> {
     sqlx::query(query)
         .bind(record.cluster.clone())
         .bind(millis(record.outage.began))
@@ -243,8 +250,9 @@ async fn queue_reissues(
         "INSERT INTO tasks (name, due, tries) SELECT {}, $5, 0 {FROM_AFFECTED_MAILS} ON CONFLICT DO NOTHING",
         family::REISSUE.name_sql(&["id", "$4"])
     );
-    let insert =
-        query_with_period(record, &insert).bind(now.millis().to_string()).bind(millis(fairpost::now()));
+    let insert = query_with_period(record, AssertSqlSafe(insert.as_str()))
+        .bind(now.millis().to_string())
+        .bind(millis(fairpost::now()));
     Ok(insert.execute(connection).await?.rows_affected())
 }
 

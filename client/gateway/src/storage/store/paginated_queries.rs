@@ -1,6 +1,7 @@
 //! An owner's mails and events, page by page, the newest first.
 
 use fairpost::{Address, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::closed_accounts::Tenure;
@@ -186,7 +187,7 @@ impl Store {
             "SELECT {MAIL_COLUMNS} FROM {source} ({time_column}, {id_column}) < ($1, $2) \
              AND {time_column} >= $3{clause} ORDER BY {time_column} DESC, {id_column} DESC LIMIT $4"
         );
-        let query = sqlx::query(&query).bind(created).bind(id).bind(earliest_millis);
+        let query = sqlx::query(AssertSqlSafe(query.as_str())).bind(created).bind(id).bind(earliest_millis);
         self.fetch_mails(
             values.into_iter().fold(query.bind(i64::from(limit)), |query, value| query.bind(value)),
         )
@@ -209,7 +210,7 @@ impl Store {
              stage < $2)\
              {clause} ORDER BY created DESC, mail || '_' || stage DESC LIMIT $3"
         );
-        let query = sqlx::query(&query).bind(created).bind(id).bind(i64::from(limit));
+        let query = sqlx::query(AssertSqlSafe(query.as_str())).bind(created).bind(id).bind(i64::from(limit));
         let rows =
             self.database.fetch_all(values.into_iter().fold(query, |query, value| query.bind(value))).await?;
         rows.iter().map(EventRecord::read).collect()
@@ -266,7 +267,6 @@ fn equalities<const N: usize>(
 
 #[cfg(test)]
 mod tests {
-    use sqlx::Row as _;
 
     use super::*;
     use crate::testing::{Provider, address};
@@ -284,7 +284,9 @@ mod tests {
                 let (clause, values) = event_conditions(owner, None, mail, 1);
                 let query =
                     format!("EXPLAIN QUERY PLAN SELECT stage FROM api_events WHERE 1 = 1{clause} AND {list}");
-                let query = values.into_iter().fold(sqlx::query(&query), |query, value| query.bind(value));
+                let query = values
+                    .into_iter()
+                    .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, value| query.bind(value));
                 let plan: String = gateway.store.database.fetch_all(query).await.unwrap()[0].get("detail");
                 assert!(plan.contains(index), "{owner}, {list}: {plan}");
             }

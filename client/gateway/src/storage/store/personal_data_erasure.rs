@@ -2,6 +2,7 @@
 
 use fairpost::Address;
 use serde::Serialize;
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::closed_accounts::{Tenure, in_domain_sql};
@@ -124,7 +125,12 @@ impl Store {
         let scope = ErasureScope::new(users, ownership_period);
         let count = async |rows: &str, key: &str| {
             let query = format!("SELECT COUNT(*) AS number FROM {rows}");
-            read_count(&self.database.fetch_with_scan_timeout(sqlx::query(&query).bind(key)).await?)
+            read_count(
+                &self
+                    .database
+                    .fetch_with_scan_timeout(sqlx::query(AssertSqlSafe(query.as_str())).bind(key))
+                    .await?,
+            )
         };
         let is_sent = scope.sent_mails_sql();
         let is_received = scope.received_mails_sql();
@@ -200,7 +206,10 @@ impl Store {
             matches("deliveries", &is_received),
             matches("received_mails", &is_received)
         );
-        let rows = self.database.fetch_all(sqlx::query(&query).bind(&scope.address_or_domain)).await?;
+        let rows = self
+            .database
+            .fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(&scope.address_or_domain))
+            .await?;
         let numbers: Vec<_> = rows
             .iter()
             .map(|row| row.try_get("exchange").map(reference::mail_number))
@@ -264,8 +273,11 @@ impl Store {
             scope.sent_mails_sql()
         );
         loop {
-            let mails =
-                self.fetch_mails(sqlx::query(&select_sent).bind(address_or_domain).bind(BATCH_SIZE)).await?;
+            let mails = self
+                .fetch_mails(
+                    sqlx::query(AssertSqlSafe(select_sent.as_str())).bind(address_or_domain).bind(BATCH_SIZE),
+                )
+                .await?;
             concurrently::try_map(&mails, |mail| self.remove_mail(mail)).await?;
             // A hold that was placed meanwhile has kept its mail, which the next batch would have again.
             self.expect_no_hold(users, ownership_period).await?;
@@ -281,7 +293,9 @@ impl Store {
         );
         let rows = self
             .database
-            .fetch_with_scan_timeout(sqlx::query(&select_received).bind(address_or_domain))
+            .fetch_with_scan_timeout(
+                sqlx::query(AssertSqlSafe(select_received.as_str())).bind(address_or_domain),
+            )
             .await?;
         concurrently::try_map(&rows, |row| async move {
             let exchange: &str = row.try_get("exchange")?;
@@ -299,7 +313,9 @@ impl Store {
         );
         let rows = self
             .database
-            .fetch_with_scan_timeout(sqlx::query(&select_entries).bind(address_or_domain))
+            .fetch_with_scan_timeout(
+                sqlx::query(AssertSqlSafe(select_entries.as_str())).bind(address_or_domain),
+            )
             .await?;
         concurrently::try_map(
             &rows,

@@ -4,6 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use fairpost::{Protocol, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 use tokio::sync::oneshot;
@@ -67,7 +68,8 @@ impl Store {
             TimelineEventKind::Authenticated.name(),
             placeholders(pad_to_power_of_two(&ids).count())
         );
-        let query = pad_to_power_of_two(&ids).fold(sqlx::query(&query), |query, id| query.bind(id));
+        let query = pad_to_power_of_two(&ids)
+            .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, id| query.bind(id));
         let rows = self.database.fetch_all(query).await?;
         let find = |id: &String| {
             rows.iter().find(|row| row.try_get::<&str, _>("id").is_ok_and(|row_id| row_id == id))
@@ -90,8 +92,8 @@ impl Store {
              {CLEAR_QUEUE_POSITION_SQL} WHERE name IN ({}) AND tries = 1",
             placeholders(count)
         );
-        let query =
-            pad_to_power_of_two(&polls).fold(sqlx::query(&query), |query, (name, _)| query.bind(name));
+        let query = pad_to_power_of_two(&polls)
+            .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, (name, _)| query.bind(name));
         let query = pad_to_power_of_two(&polls).fold(query, |query, (_, at)| query.bind(*at));
         self.database.execute(query).await?;
         Ok(vec![(); polls.len()])

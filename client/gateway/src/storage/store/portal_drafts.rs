@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use fairpost::{Address, Span, Timestamp};
 use serde::{Deserialize, Serialize};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
@@ -253,7 +254,7 @@ impl Store {
         let query = format!(
             "SELECT id, name, size FROM portal_files WHERE draft = $1 AND {condition} ORDER BY created, id"
         );
-        let query = sqlx::query(&query).bind(draft);
+        let query = sqlx::query(AssertSqlSafe(query.as_str())).bind(draft);
         let read = |row: &AnyRow| {
             let name = self.decrypt_json(&row.try_get::<Vec<u8>, _>("name")?)?;
             Ok(DraftFile {
@@ -340,7 +341,7 @@ impl Store {
         value: &str,
     ) -> anyhow::Result<()> {
         let query = format!("SELECT id FROM portal_files WHERE {column} = $1");
-        self.remove_draft_files(sqlx::query(&query).bind(value)).await
+        self.remove_draft_files(sqlx::query(AssertSqlSafe(query.as_str())).bind(value)).await
     }
 
     async fn remove_draft_files(&self, ids: Query<'_>) -> anyhow::Result<()> {

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use sqlx::AssertSqlSafe;
 use sqlx::any::AnyPoolOptions;
 use sqlx::{AnyConnection, Connection as _, Executor as _};
 
@@ -53,7 +54,7 @@ impl Sessions {
              SET tcp_keepalives_idle = 30; SET tcp_keepalives_interval = 10; SET tcp_keepalives_count = 3; \
              SELECT pg_advisory_lock_shared({gateway_id}, {generation})"
         );
-        connection.execute(setup.as_str()).await?;
+        connection.execute(AssertSqlSafe(setup)).await?;
         if generation == 0 {
             return Ok(());
         }
@@ -66,13 +67,13 @@ impl Sessions {
             "SELECT pg_terminate_backend(pid) {from_own_sessions} AND objid < {generation} \
              AND wait_event IS DISTINCT FROM 'SyncRep' AND state_change < now() - interval '{abandoned_millis} ms'"
         );
-        if let Err(error) = connection.execute(terminate_old.as_str()).await {
+        if let Err(error) = connection.execute(AssertSqlSafe(terminate_old)).await {
             tracing::warn!(%error, "cannot end the PostgreSQL sessions that this gateway has given up");
         }
         let count = format!(
             "SELECT COUNT(*) AS number {from_own_sessions} AND (objid = {generation} OR state <> 'idle')"
         );
-        if read_count(&connection.fetch_all(count.as_str()).await?)? > MAX_CONNECTIONS.into() {
+        if read_count(&connection.fetch_all(AssertSqlSafe(count)).await?)? > MAX_CONNECTIONS.into() {
             // The pool closes this connection, and retries with backoff.
             return Err(Error::Io(std::io::Error::other(
                 "this gateway's earlier sessions are still waiting",

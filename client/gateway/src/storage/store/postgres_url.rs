@@ -8,8 +8,8 @@ use url::Url;
 
 /// The parameters that decide about TLS: libpq's name and sqlx's aliases, and the variable with the default.
 const TLS_PARAMETERS: [(&[&str], &str); 6] = [
-    (&["host", "hostaddr"], "PGHOSTADDR"),
-    (&["host", "hostaddr"], "PGHOST"),
+    (&["hostaddr"], "PGHOSTADDR"),
+    (&["host"], "PGHOST"),
     (&["sslmode", "ssl-mode"], "PGSSLMODE"),
     (&["sslrootcert", "ssl-root-cert", "ssl-ca"], "PGSSLROOTCERT"),
     (&["sslcert", "ssl-cert"], "PGSSLCERT"),
@@ -73,12 +73,17 @@ impl PostgresUrl {
         self.tls.get("sslmode").map_or("prefer", String::as_str).to_ascii_lowercase()
     }
 
+    /// Where the connection goes. With `hostaddr`, the host is only the name that the certificate must have.
+    fn destination(&self) -> Option<&String> {
+        self.tls.get("hostaddr").or_else(|| self.tls.get("host"))
+    }
+
     fn is_socket(&self) -> bool {
-        self.tls.get("host").is_none_or(|host| host.starts_with('/'))
+        self.destination().is_none_or(|host| host.starts_with('/'))
     }
 
     fn is_local(&self) -> bool {
-        let host = self.tls.get("host").map_or("", |host| host.trim_matches(['[', ']']));
+        let host = self.destination().map_or("", |host| host.trim_matches(['[', ']']));
         self.is_socket()
             || host.eq_ignore_ascii_case("localhost")
             || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
@@ -173,6 +178,7 @@ mod tests {
             ("db.example.org/g?sslmod=disable", "VerifyFull"),
             ("[2001:db8::1]/g", "VerifyFull"),
             ("localhost/g?hostaddr=192.0.2.1", "VerifyFull"),
+            ("db.example.org/g?hostaddr=192.0.2.1&host=localhost", "VerifyFull"),
             ("db.example.org/g?sslmode=Disable", "Disable"),
             ("db.example.org/g?sslmode=prefer", "Prefer"),
             ("127.0.0.1/g", "Prefer"),

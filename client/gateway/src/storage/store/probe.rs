@@ -141,7 +141,9 @@ impl Store {
             ),
             "SELECT exchange FROM deliveries ORDER BY expires LIMIT $1",
         ] {
-            for row in self.database.fetch_all(sqlx::query(query).bind(SAMPLE_SIZE)).await? {
+            for row in
+                self.database.fetch_all(sqlx::query(sqlx::AssertSqlSafe(query)).bind(SAMPLE_SIZE)).await?
+            {
                 let exchange: &str = row.try_get("exchange")?;
                 let is_archived = matches!(row.try_get::<i64, _>("archived"), Ok(1));
                 names.insert(if is_archived { proof_file(exchange) } else { sealed_file(exchange) });

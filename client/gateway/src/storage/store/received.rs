@@ -1,6 +1,7 @@
 //! Customers' registers of the mails that they have received.
 
 use fairpost::{Address, Timestamp, Verdict};
+use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
@@ -103,7 +104,9 @@ impl Store {
             columns!(received_mails),
             is_received_by_sql(owner, self.ownership_period(owner.domain(), 0).await?)
         );
-        let query = sqlx::query(&query).bind(owner.to_string().to_ascii_lowercase()).bind(after);
+        let query = sqlx::query(AssertSqlSafe(query.as_str()))
+            .bind(owner.to_string().to_ascii_lowercase())
+            .bind(after);
         let rows = self.database.fetch_all(query.bind(i64::from(limit))).await?;
         rows.iter().map(|row| Ok((row.try_get("feed_number")?, from_row(row)?))).collect()
     }
@@ -126,8 +129,10 @@ impl Store {
             is_received_by_sql(owner, tenure)
         );
         let (created, exchange) = after.unwrap_or((filter.created_from.map_or(0, millis), String::new()));
-        let query =
-            sqlx::query(&query).bind(owner.to_string().to_ascii_lowercase()).bind(created).bind(exchange);
+        let query = sqlx::query(AssertSqlSafe(query.as_str()))
+            .bind(owner.to_string().to_ascii_lowercase())
+            .bind(created)
+            .bind(exchange);
         let recipient = filter.recipient.as_ref().map_or("", Address::as_str).to_ascii_lowercase();
         self.fetch_received(query.bind(filter.created_before.map_or(i64::MAX, millis)).bind(recipient)).await
     }

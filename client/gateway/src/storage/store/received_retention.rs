@@ -53,7 +53,10 @@ impl Store {
             columns!(received_mails),
             is_not_held_sql("received_mails")
         );
-        self.fetch_received(sqlx::query(&query).bind(millis(cutoff)).bind(millis(now))).await
+        self.fetch_received(
+            sqlx::query(sqlx::AssertSqlSafe(query.as_str())).bind(millis(cutoff)).bind(millis(now)),
+        )
+        .await
     }
 
     /// Deletes the link and the content, unless the sender still keeps them. A hold stops it.

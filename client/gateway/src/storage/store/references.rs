@@ -8,8 +8,9 @@
 //! - All of it can be made again from the references, which happens if no key decrypts its secret.
 //! - A reference that is erased leaves no term (`portal::tests::filing`).
 
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::columns::MAIL_COLUMNS;
@@ -100,8 +101,11 @@ impl Store {
         );
         let mut cursor = (only_domain.unwrap_or_default().to_owned(), String::new());
         loop {
-            let mails =
-                self.fetch_mails(sqlx::query(&query).bind(cursor.0).bind(cursor.1).bind(BATCH_SIZE)).await?;
+            let mails = self
+                .fetch_mails(
+                    sqlx::query(AssertSqlSafe(query.as_str())).bind(cursor.0).bind(cursor.1).bind(BATCH_SIZE),
+                )
+                .await?;
             let Some(last) = mails.last() else { break };
             cursor = (domain(&last.sender).to_owned(), last.id.clone());
             self.add_search_terms(key.clone(), mails).await?;

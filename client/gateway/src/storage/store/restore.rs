@@ -3,6 +3,7 @@
 
 use anyhow::ensure;
 use fairpost::{Span, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Row as _};
 
 use super::heartbeats::{Service, start_outage_timer, stop_outage_timer};
@@ -47,7 +48,7 @@ impl Database {
             // A mailing may have been stopped since.
             &mailings::hold_unsent_mails_sql("true"),
         ] {
-            sqlx::query(statement).execute(&mut *transaction).await?;
+            sqlx::query(AssertSqlSafe(statement)).execute(&mut *transaction).await?;
         }
         let gap =
             last_alive_at.and_then(|last_alive_at| lost_period(last_alive_at, backup_at, failed_at, now));
@@ -142,7 +143,7 @@ async fn mark_pending_work_uncertain(connection: &mut AnyConnection) -> Result<(
         format!("UPDATE tasks SET due = {now}, {CLEAR_QUEUE_POSITION_SQL} WHERE {}", RECEIVE.contains_sql()),
     ];
     for statement in statements {
-        sqlx::query(&statement).execute(&mut *connection).await?;
+        sqlx::query(AssertSqlSafe(statement.as_str())).execute(&mut *connection).await?;
     }
     Ok(())
 }

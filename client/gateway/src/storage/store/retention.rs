@@ -100,7 +100,13 @@ impl Store {
             NOTIFY.name_sql(&["mails.id", "mails.stage"]),
             NOTIFY.name_sql(&["mails.id", &format!("'{CERTIFICATE}'")])
         );
-        self.fetch_mails(sqlx::query(&query).bind(millis(now)).bind(BATCH_SIZE).bind(i64::from(days))).await
+        self.fetch_mails(
+            sqlx::query(sqlx::AssertSqlSafe(query.as_str()))
+                .bind(millis(now))
+                .bind(BATCH_SIZE)
+                .bind(i64::from(days)),
+        )
+        .await
     }
 
     pub(crate) async fn mark_openings_removed(&self, mails: Vec<Mail>) -> anyhow::Result<()> {
@@ -130,8 +136,11 @@ impl Store {
             is_past_retention_sql()
         );
         let notification_cutoff = millis(cutoff) - millis(Timestamp::EPOCH.plus(NOTIFICATION_GRACE));
-        let query =
-            sqlx::query(&query).bind(millis(cutoff)).bind(notification_cutoff).bind(BATCH_SIZE).bind(skip);
+        let query = sqlx::query(sqlx::AssertSqlSafe(query.as_str()))
+            .bind(millis(cutoff))
+            .bind(notification_cutoff)
+            .bind(BATCH_SIZE)
+            .bind(skip);
         self.fetch_mails(query.bind(millis(now) - millis(Timestamp::EPOCH.plus(NOTICE_PERIOD)))).await
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairpost::Timestamp;
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Database, Result, decode_error, millis, read_count, time};
@@ -58,7 +59,7 @@ impl Database {
             Mail::is_open_sql()
         );
         let count = async |query: &str| {
-            let query = sqlx::query(query).bind(millis(at)).bind(i64::from(value));
+            let query = sqlx::query(AssertSqlSafe(query)).bind(millis(at)).bind(i64::from(value));
             read_count(&self.fetch_with_scan_timeout(query).await?)
         };
         if setting == Setting::KeepReferences {

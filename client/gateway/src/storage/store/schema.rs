@@ -7,6 +7,7 @@
 //! `schema.sql` shows the result of all migrations (`tests::schema`).
 
 use anyhow::{Context as _, ensure};
+use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Executor as _, Row as _};
 
 use super::Database;
@@ -125,7 +126,9 @@ async fn try_applying(
     let (is_sqlite, target) = (database.is_sqlite(), migrations.len());
     let mut transaction = database.begin().await?;
     if !is_sqlite {
-        transaction.execute(format!("SELECT pg_advisory_xact_lock({MIGRATION_LOCK_ID})").as_str()).await?;
+        transaction
+            .execute(AssertSqlSafe(format!("SELECT pg_advisory_xact_lock({MIGRATION_LOCK_ID})")))
+            .await?;
     }
     let stored_version = read_version(&mut transaction, is_sqlite).await?;
     match stored_version {
@@ -145,7 +148,7 @@ async fn try_applying(
     for (version, migration) in (1_i64..).zip(migrations).skip(stored_version.unwrap_or(0)) {
         let migration = migration.replace("{bytes}", if is_sqlite { "BLOB" } else { "BYTEA" });
         let error_context = || format!("the database can't be migrated to schema {version}");
-        transaction.execute(migration.as_str()).await.with_context(error_context)?;
+        transaction.execute(AssertSqlSafe(migration.as_str())).await.with_context(error_context)?;
         let record = sqlx::query("INSERT INTO schema_versions (version, program) VALUES ($1, $2)");
         record.bind(version).bind(env!("CARGO_PKG_VERSION")).execute(&mut *transaction).await?;
     }
@@ -153,7 +156,7 @@ async fn try_applying(
         let record = format!(
             "INSERT INTO schema_compatibility (version, oldest) VALUES ({target}, {oldest_compatible})"
         );
-        transaction.execute(record.as_str()).await?;
+        transaction.execute(AssertSqlSafe(record)).await?;
     }
     transaction.commit().await?;
     tracing::info!(schema = target, "the database was migrated");
@@ -196,7 +199,7 @@ async fn read_version(connection: &mut AnyConnection, is_sqlite: bool) -> anyhow
     ensure!(
         version <= CURRENT
             || has_table(connection, is_sqlite, "schema_compatibility").await?
-                && !connection.fetch_all(compatibility_query.as_str()).await?.is_empty(),
+                && !connection.fetch_all(AssertSqlSafe(compatibility_query)).await?.is_empty(),
         "the database has schema {version}, from fairpost-gateway {program}, and this is version {}, which knows \
          schemas up to {CURRENT}: upgrade this program, or restore a backup from before the upgrade",
         env!("CARGO_PKG_VERSION")

@@ -29,7 +29,9 @@ impl Store {
     ///
     /// When the database can't be written.
     pub async fn end_all_sessions(&self) -> Result<u64> {
-        let delete = async |table| self.database.execute(sqlx::query(&format!("DELETE FROM {table}"))).await;
+        let delete = async |table| {
+            self.database.execute(sqlx::query(sqlx::AssertSqlSafe(format!("DELETE FROM {table}")))).await
+        };
         // Whoever has read a code could keep it valid by requesting it again.
         delete("pickup_codes").await?;
         delete("pickup_logins").await?;

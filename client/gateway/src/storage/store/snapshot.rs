@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
+use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Executor as _, Row as _};
 
@@ -59,7 +60,9 @@ impl Database {
     /// Fails if any table has a row. The journal may have some, which a restore keeps.
     pub(crate) async fn expect_empty(&self, snapshot: &Self) -> anyhow::Result<()> {
         for Table { name, .. } in tables(snapshot).await? {
-            let row = self.fetch_optional(sqlx::query(&format!("SELECT 1 FROM {name} LIMIT 1"))).await?;
+            let row = self
+                .fetch_optional(sqlx::query(AssertSqlSafe(format!("SELECT 1 FROM {name} LIMIT 1"))))
+                .await?;
             ensure!(
                 row.is_none() || HOUSEKEEPING_TABLES.contains(&name.as_str()) || name == journal::TABLE,
                 "the database is not empty (table {name}): stop the gateways, and move the old data away or \
@@ -74,7 +77,7 @@ impl Database {
         // Forget the marker file that identifies the old file store, since the backup does not contain it.
         snapshot.execute(sqlx::query("DELETE FROM file_store")).await?;
         for table in HOUSEKEEPING_TABLES {
-            self.execute(sqlx::query(&format!("DELETE FROM {table}"))).await?;
+            self.execute(sqlx::query(AssertSqlSafe(format!("DELETE FROM {table}")))).await?;
         }
         copy(snapshot, self, snapshot).await
     }
@@ -89,20 +92,30 @@ impl Database {
             )
         });
         let query = &format!("{} ORDER BY exchange LIMIT $2", pages.collect::<Vec<_>>().join(" UNION "));
-        let exchanges: Vec<String> = self.exchanges(sqlx::query(query).bind(after).bind(PAGE_SIZE)).await?;
+        let exchanges: Vec<String> =
+            self.exchanges(sqlx::query(AssertSqlSafe(query.as_str())).bind(after).bind(PAGE_SIZE)).await?;
         let Some(last) = exchanges.last() else { return Ok(Vec::new()) };
         let (mails, links, received_proofs) = (
             format!("SELECT * FROM mails WHERE {IS_IN_PAGE}"),
             format!("SELECT exchange FROM deliveries WHERE {IS_IN_PAGE} AND recipient <> $3"),
             format!("SELECT exchange FROM received_mails WHERE {IS_IN_PAGE} AND decided IS NOT NULL"),
         );
-        let mails = self.fetch_all(sqlx::query(&mails).bind(after).bind(last)).await?;
+        let mails = self.fetch_all(sqlx::query(AssertSqlSafe(mails.as_str())).bind(after).bind(last)).await?;
         let mails = mails.iter().map(mails::read_without_subject).collect::<Result<Vec<_>>>()?;
         let mails: HashMap<_, _> = mails.iter().map(|mail| (&mail.exchange, mail)).collect();
-        let links: HashSet<String> =
-            self.exchanges(sqlx::query(&links).bind(after).bind(last).bind(super::erasures::NOBODY)).await?;
+        let links: HashSet<String> = self
+            .exchanges(
+                sqlx::query(AssertSqlSafe(links.as_str()))
+                    .bind(after)
+                    .bind(last)
+                    .bind(super::erasures::NOBODY),
+            )
+            .await?;
         let received_proofs: HashSet<String> = match self.has_registers().await? {
-            true => self.exchanges(sqlx::query(&received_proofs).bind(after).bind(last)).await?,
+            true => {
+                self.exchanges(sqlx::query(AssertSqlSafe(received_proofs.as_str())).bind(after).bind(last))
+                    .await?
+            }
             false => HashSet::new(),
         };
         let mut files = Vec::new();
@@ -216,7 +229,7 @@ pub(crate) async fn copy(from: &Database, to: &Database, schema_source: &Databas
 
 async fn copy_table(table: &Table, from: &mut AnyConnection, to: &mut AnyConnection) -> Result<()> {
     let select = format!("SELECT {} FROM {}", table.column_names(), table.name);
-    let mut rows = sqlx::query(&select).fetch(from);
+    let mut rows = sqlx::query(AssertSqlSafe(select.as_str())).fetch(from);
     let (mut values, mut bytes) = (Vec::new(), 0);
     while let Some(row) = rows.try_next().await? {
         for (index, (_, kind)) in table.columns.iter().enumerate() {
@@ -247,11 +260,12 @@ async fn insert(table: &Table, values: Vec<Value>, to: &mut AnyConnection) -> Re
         table.column_names(),
         rows.join("), (")
     );
-    let query = values.into_iter().fold(sqlx::query(&statement), |query, value| match value {
-        Value::Number(number) => query.bind(number),
-        Value::Bytes(bytes) => query.bind(bytes),
-        Value::Text(text) => query.bind(text),
-    });
+    let query =
+        values.into_iter().fold(sqlx::query(AssertSqlSafe(statement.as_str())), |query, value| match value {
+            Value::Number(number) => query.bind(number),
+            Value::Bytes(bytes) => query.bind(bytes),
+            Value::Text(text) => query.bind(text),
+        });
     query.execute(to).await.map(drop)
 }
 

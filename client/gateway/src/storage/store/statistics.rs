@@ -1,6 +1,7 @@
 //! What `status`, `check` and the metrics read. It needs no key, and works with every schema unless it says otherwise.
 
 use fairpost::{Address, Span, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Database, Result, mails, millis, read_count};
@@ -59,7 +60,7 @@ impl Database {
             "SELECT (SELECT COUNT(*) FROM mails WHERE undecidable IS NULL AND stage = 'sent') + (SELECT COUNT(*) \
              FROM mails WHERE undecidable IS NOT NULL AND decided IS NULL AND stage = 'sent') AS number"
         };
-        read_count(&self.fetch_with_scan_timeout(sqlx::query(query)).await?)
+        read_count(&self.fetch_with_scan_timeout(sqlx::query(AssertSqlSafe(query))).await?)
     }
 
     /// Up to 1,000 tasks that have been failing for a day, each with the time of its first failure, the oldest first.
@@ -121,7 +122,8 @@ impl Database {
             }
         }
         let query = format!("SELECT * FROM mails WHERE {condition} ORDER BY created DESC, id LIMIT $2");
-        let query = sqlx::query(&query).bind(sender.map_or("", Address::as_str).to_ascii_lowercase());
+        let query = sqlx::query(AssertSqlSafe(query.as_str()))
+            .bind(sender.map_or("", Address::as_str).to_ascii_lowercase());
         self.fetch_with_scan_timeout(query.bind(i64::from(limit)))
             .await?
             .iter()
@@ -143,7 +145,7 @@ impl Database {
             "SELECT COUNT(*) AS number FROM (SELECT exchange FROM mails WHERE {mails} \
              UNION SELECT exchange FROM deliveries WHERE {deliveries}) AS exchanges"
         );
-        Ok(read_count(&self.fetch_with_scan_timeout(sqlx::query(&query)).await?)?)
+        Ok(read_count(&self.fetch_with_scan_timeout(sqlx::query(AssertSqlSafe(query.as_str()))).await?)?)
     }
 
     /// The encrypted identities that were written first and last, for testing whether a key decrypts them.
@@ -155,7 +157,7 @@ impl Database {
         let mut secrets = Vec::new();
         for order in ["ASC", "DESC"] {
             let query = format!("SELECT identity FROM customers ORDER BY renewed {order} LIMIT 1");
-            for row in self.fetch_with_scan_timeout(sqlx::query(&query)).await? {
+            for row in self.fetch_with_scan_timeout(sqlx::query(AssertSqlSafe(query.as_str()))).await? {
                 secrets.push(row.try_get("identity")?);
             }
         }
@@ -163,7 +165,7 @@ impl Database {
     }
 
     async fn counts(&self, query: &str) -> Result<Vec<(String, u64)>> {
-        let rows = self.fetch_with_scan_timeout(sqlx::query(query)).await?;
+        let rows = self.fetch_with_scan_timeout(sqlx::query(AssertSqlSafe(query))).await?;
         rows.iter()
             .map(|row| Ok((row.try_get("name")?, row.try_get::<i64, _>("number")?.unsigned_abs())))
             .collect()

@@ -11,6 +11,7 @@
 use std::sync::LazyLock;
 
 use fairpost::Timestamp;
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::database::Query;
@@ -93,18 +94,29 @@ impl Store {
         let enqueue = dialect.enqueue_sql(&throttle_filter("$2"));
         let lease = dialect.lease_sql(capacity.total.next_power_of_two(), &throttle_filter("$6"));
         let (lease_end, now) = (millis(now.plus(LEASE)), millis(now));
-        let enqueue = || throttled_domains.iter().fold(sqlx::query(&enqueue).bind(now), Query::bind);
+        let enqueue = || {
+            throttled_domains.iter().fold(sqlx::query(AssertSqlSafe(enqueue.as_str())).bind(now), Query::bind)
+        };
         // Put all due tasks into lanes first, since the last one may be another customer's.
         while self.database.execute(enqueue()).await? == BATCH_SIZE {}
         let limits = [capacity.total, capacity.bulk_mails, capacity.background].map(i64::from);
-        let lease = [now, lease_end].into_iter().chain(limits).fold(sqlx::query(&lease), Query::bind);
+        let lease = [now, lease_end]
+            .into_iter()
+            .chain(limits)
+            .fold(sqlx::query(AssertSqlSafe(lease.as_str())), Query::bind);
         self.lease(throttled_domains.iter().fold(lease, Query::bind)).await
     }
 
     /// Leases the next task that sends a bulk mail of a throttled domain.
     pub(crate) async fn lease_mail_of(&self, now: Timestamp, domain: &str) -> Result<Vec<LeasedTask>> {
         let lease = self.dialect().lease_one_mail_sql();
-        self.lease(sqlx::query(&lease).bind(millis(now)).bind(millis(now.plus(LEASE))).bind(domain)).await
+        self.lease(
+            sqlx::query(AssertSqlSafe(lease.as_str()))
+                .bind(millis(now))
+                .bind(millis(now.plus(LEASE)))
+                .bind(domain),
+        )
+        .await
     }
 
     fn dialect(&self) -> Dialect {

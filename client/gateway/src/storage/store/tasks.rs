@@ -3,6 +3,7 @@
 
 use fairpost::{Protocol, Span, Timestamp};
 use sqlx::AnyConnection;
+use sqlx::AssertSqlSafe;
 
 use super::task_order::CLEAR_QUEUE_POSITION_SQL;
 use super::{Store, mails, millis, placeholders};
@@ -100,7 +101,10 @@ impl Store {
             "UPDATE tasks SET due = $2, tries = $3, failing_since = CASE WHEN $3 > 0 \
              THEN COALESCE(failing_since, $5) END, {CLEAR_QUEUE_POSITION_SQL} WHERE name = $1 AND tries = $4"
         );
-        let query = sqlx::query(&query).bind(leased.task.name()).bind(millis(at)).bind(i64::from(tries));
+        let query = sqlx::query(AssertSqlSafe(query.as_str()))
+            .bind(leased.task.name())
+            .bind(millis(at))
+            .bind(i64::from(tries));
         self.database.execute(query.bind(i64::from(leased.tries)).bind(failed_at.map(millis))).await.map(drop)
     }
 
@@ -123,7 +127,11 @@ impl Store {
         );
         let times = [0, 2, 25].map(|hours| millis(now.plus(Span::from_seconds(hours * 3600))));
         self.database
-            .execute(times.into_iter().fold(sqlx::query(&update), |query, time| query.bind(time)))
+            .execute(
+                times
+                    .into_iter()
+                    .fold(sqlx::query(AssertSqlSafe(update.as_str())), |query, time| query.bind(time)),
+            )
             .await
             .map(drop)
     }
@@ -144,7 +152,11 @@ impl Store {
             "INSERT INTO tasks (name, due, tries, awaited) VALUES ($1, $2, 0, 1) {}",
             on_conflict_prioritize()
         );
-        self.database.execute(sqlx::query(&query).bind(task.name()).bind(millis(fairpost::now()))).await?;
+        self.database
+            .execute(
+                sqlx::query(AssertSqlSafe(query.as_str())).bind(task.name()).bind(millis(fairpost::now())),
+            )
+            .await?;
         self.wake_task_runner();
         Ok(())
     }
@@ -167,7 +179,11 @@ async fn complete(
 ) -> sqlx::Result<()> {
     if let TaskOutcome::Again(at) = outcome {
         let query = format!("UPDATE tasks SET due = $2, {CLEAR_QUEUE_POSITION_SQL} WHERE name = $1");
-        sqlx::query(&query).bind(task.name()).bind(millis(*at)).execute(connection).await?;
+        sqlx::query(AssertSqlSafe(query.as_str()))
+            .bind(task.name())
+            .bind(millis(*at))
+            .execute(connection)
+            .await?;
         return Ok(());
     }
     remove(connection, task).await?;
@@ -202,7 +218,9 @@ async fn complete(
         obsolete_tasks.extend((0..MAX_REMINDERS).map(|number| Task::Remind { mail: mail_id(), number }));
         obsolete_tasks.extend([Task::Follow { mail: mail_id() }, Task::Withdraw { mail: mail_id() }]);
         let query = format!("DELETE FROM tasks WHERE name IN ({})", placeholders(obsolete_tasks.len()));
-        let query = obsolete_tasks.iter().fold(sqlx::query(&query), |query, task| query.bind(task.name()));
+        let query = obsolete_tasks
+            .iter()
+            .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, task| query.bind(task.name()));
         query.execute(&mut *connection).await?;
         if *stage == Stage::Accepted {
             let notice = "INSERT INTO tasks (name, due, tries) SELECT $1, $2, 0 FROM deliveries WHERE exchange = $3 \
@@ -277,13 +295,19 @@ pub(super) async fn schedule_poll(
         family::FOLLOW.name_sql(&["id"]),
         on_conflict_prioritize()
     );
-    sqlx::query(&query).bind(exchange).bind(millis(due_at)).execute(connection).await.map(|_| ())
+    sqlx::query(AssertSqlSafe(query.as_str()))
+        .bind(exchange)
+        .bind(millis(due_at))
+        .execute(connection)
+        .await
+        .map(|_| ())
 }
 
 /// Makes the task due that follows this mail for its recipient's register, if there is one.
 pub(super) async fn wake_register(connection: &mut AnyConnection, exchange: &str) -> sqlx::Result<()> {
     let update = format!("UPDATE tasks SET due = $2, tries = 0, {CLEAR_QUEUE_POSITION_SQL} WHERE name = $1");
-    let update = sqlx::query(&update).bind(Task::Receive { exchange: exchange.to_owned() }.name());
+    let update = sqlx::query(AssertSqlSafe(update.as_str()))
+        .bind(Task::Receive { exchange: exchange.to_owned() }.name());
     update.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 
@@ -313,8 +337,8 @@ pub(super) async fn schedule(
         (0..tasks.len()).map(|index| format!("(${}, ${}, 0)", 2 * index + 1, 2 * index + 2)).collect();
     let query =
         format!("INSERT INTO tasks (name, due, tries) VALUES {} ON CONFLICT DO NOTHING", rows.join(", "));
-    let query = tasks
-        .iter()
-        .fold(sqlx::query(&query), |query, (task, due_at)| query.bind(task.name()).bind(millis(*due_at)));
+    let query = tasks.iter().fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, (task, due_at)| {
+        query.bind(task.name()).bind(millis(*due_at))
+    });
     query.execute(connection).await.map(|_| ())
 }

@@ -23,7 +23,11 @@ impl Store {
         self.complete(&Task::NotifyUnfinished { exchange: exchange.to_owned() }, &TaskOutcome::Done).await?;
         let mark =
             format!("UPDATE mails SET undecidable = $2 WHERE exchange = $1 AND {}", Mail::is_open_sql());
-        self.database.execute(sqlx::query(&mark).bind(exchange).bind(millis(fairpost::now()))).await?;
+        self.database
+            .execute(
+                sqlx::query(sqlx::AssertSqlSafe(mark.as_str())).bind(exchange).bind(millis(fairpost::now())),
+            )
+            .await?;
         let report = NewReport::new(UNDECIDABLE_REPORT, &[]);
         if let Some(mail) = self.mail_by_exchange(exchange).await?
             && let Some(at) = mail.undecidable_since()
@@ -43,7 +47,8 @@ impl Store {
             family::FOLLOW.name_sql(&["id"])
         );
         let now = fairpost::now();
-        let update = sqlx::query(&update).bind(cluster).bind(count).bind(millis(now));
+        let update =
+            sqlx::query(sqlx::AssertSqlSafe(update.as_str())).bind(cluster).bind(count).bind(millis(now));
         self.database.execute(update.bind(millis(now.plus(LEASE).plus(LEASE)))).await.map(drop)
     }
 }
@@ -56,7 +61,7 @@ impl Database {
     /// When the database can't be read, or has a schema before 13.
     pub async fn count_undecidable(&self) -> Result<u64> {
         let query = format!("SELECT COUNT(*) AS number FROM mails WHERE {IS_UNDECIDABLE} AND archived = 0");
-        read_count(&self.fetch_with_scan_timeout(sqlx::query(&query)).await?)
+        read_count(&self.fetch_with_scan_timeout(sqlx::query(sqlx::AssertSqlSafe(query.as_str()))).await?)
     }
 
     /// The newest undecidable mails, of one sender or of all, without their subjects.
@@ -69,7 +74,8 @@ impl Database {
             "SELECT * FROM mails WHERE {IS_UNDECIDABLE} AND archived = 0 AND $1 IN ('', lower(sender)) \
              ORDER BY created DESC, id LIMIT $2"
         );
-        let query = sqlx::query(&query).bind(sender.map_or("", Address::as_str).to_ascii_lowercase());
+        let query = sqlx::query(sqlx::AssertSqlSafe(query.as_str()))
+            .bind(sender.map_or("", Address::as_str).to_ascii_lowercase());
         self.fetch_with_scan_timeout(query.bind(i64::from(limit)))
             .await?
             .iter()

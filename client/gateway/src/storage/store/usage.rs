@@ -2,6 +2,7 @@
 
 use fairpost::{Address, Timestamp};
 use serde::Serialize;
+use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Row as _};
 use utoipa::ToSchema;
 
@@ -69,7 +70,7 @@ impl Store {
              FROM usage_counts WHERE {by_domain} AND (sender = $2 OR $2 = '') AND (month = $3 OR $3 = '') \
              AND shard < {shard_limit} GROUP BY month, domain, sender ORDER BY month DESC, domain, sender"
         );
-        let query = sqlx::query(&query)
+        let query = sqlx::query(AssertSqlSafe(query.as_str()))
             .bind(domain)
             .bind(sender.to_ascii_lowercase())
             .bind(month.unwrap_or_default());

@@ -1,6 +1,7 @@
 //! Customers' webhook endpoints, and the events that are pending for each.
 
 use fairpost::{Address, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
@@ -169,7 +170,9 @@ impl WebhookStore {
             columns!(api_webhooks),
             super::api_keys::has_purpose_sql(purpose)
         );
-        let query = sqlx::query(&query).bind(customer.as_str().to_ascii_lowercase()).bind(domain(customer));
+        let query = sqlx::query(AssertSqlSafe(query.as_str()))
+            .bind(customer.as_str().to_ascii_lowercase())
+            .bind(domain(customer));
         let rows = self.database.fetch_all(query).await?;
         let endpoints = rows.iter().map(Endpoint::from_row).collect::<sqlx::Result<Vec<_>>>()?;
         let is_subscribed = |endpoint: &Endpoint| {

@@ -37,7 +37,7 @@ impl Store {
             "SELECT {MAIL_COLUMNS} FROM mails WHERE exchange = $1 AND ({HAS_VERDICT} OR ({}) = 1)",
             queued_withdrawal_sql()
         );
-        Ok(self.fetch_mails(sqlx::query(&query).bind(exchange)).await?.pop())
+        Ok(self.fetch_mails(sqlx::query(sqlx::AssertSqlSafe(query.as_str())).bind(exchange)).await?.pop())
     }
 
     /// [`Store::withdraw_all_in`] for the domain's current owner.
@@ -73,8 +73,9 @@ impl Store {
         let count = format!("SELECT COUNT(*) AS number FROM mails WHERE {condition}");
         let [record, queue] = by_provider_sql(&condition, "$4");
         let [count, queue, record] = [&count, &queue, &record].map(|text| {
-            let query =
-                sqlx::query(text).bind(senders.domain()).bind(senders.to_string().to_ascii_lowercase());
+            let query = sqlx::query(sqlx::AssertSqlSafe(text.as_str()))
+                .bind(senders.domain())
+                .bind(senders.to_string().to_ascii_lowercase());
             // Mails are dated in whole seconds.
             query.bind(millis(since) / 1000 * 1000).bind(millis(fairpost::now()))
         });

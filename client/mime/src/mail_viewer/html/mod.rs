@@ -18,7 +18,7 @@ mod text;
 mod walker;
 
 use mail_parser::decoders::html::html_to_text;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use super::OmittedContent;
 use super::images_and_links::ImageAndLinkResolver;
@@ -37,11 +37,7 @@ pub(super) struct HtmlFilter {
 
 impl HtmlFilter {
     /// `None` if the part has neither text nor a picture.
-    pub(super) fn letter(
-        &mut self,
-        source: &str,
-        resources: &mut ImageAndLinkResolver<'_>,
-    ) -> Option<Markup> {
+    pub(super) fn letter(&mut self, source: &str, resources: &mut ImageAndLinkResolver<'_>) -> Option<Html> {
         // Parsers differ within these elements, and would disagree on what is text. Unknown elements they parse alike.
         let renamed = RULES.patterns.ambiguous_tag.replace_all(source, "${1}x-${2}");
         let Some(dom) = Dom::parse(&renamed, &mut self.budget) else {
@@ -56,7 +52,7 @@ impl HtmlFilter {
         if self.styles.has_exceeded_limit {
             resources.record_omission(OmittedContent::Styles);
         }
-        letter.map(PreEscaped)
+        letter.map(Html::from_already_escaped)
     }
 }
 

@@ -33,7 +33,12 @@ fn letters_match_the_shared_vectors() {
         let mail = MailStructure::read(&TempFileRange::new(file).unwrap(), &Untranslated).unwrap().unwrap();
         let page = mail.page(&Untranslated);
         let plain_start = "<article class=\"text\"><div class=\"plain\" dir=\"auto\">";
-        let body = page.body.unwrap_or_default().0.replace(plain_start, "").replace("</div></article>", "");
+        let body = page
+            .body
+            .unwrap_or_default()
+            .into_string()
+            .replace(plain_start, "")
+            .replace("</div></article>", "");
         assert_eq!((body, page.links), (letters.concat(), links), "{name}");
     }
 }
@@ -113,7 +118,7 @@ fn links_show_where_they_lead() {
         ("<base href=https://a.example><a href=/b>x</a>", "a.example"),
     ] {
         let mut resources = ImageAndLinkResolver::new(&[]);
-        let link = HtmlFilter::default().letter(html, &mut resources).unwrap().0;
+        let link = HtmlFilter::default().letter(html, &mut resources).unwrap().into_string();
         assert_eq!(resources.links, [target]);
         assert!(
             link.contains("target=\"_blank\" rel=\"noopener noreferrer\"") && !link.contains("title"),

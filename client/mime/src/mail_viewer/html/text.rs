@@ -1,8 +1,7 @@
 //! Writes a text node, with the places where a line must not break, and where it may.
 
-use maud::Render as _;
-
 use super::rules::{RULES, SymbolFont};
+use crate::mail_viewer::push_html;
 
 /// Word also writes a symbol font's characters at this offset, in the private use area.
 const SYMBOL_OFFSET: u32 = 0xf000;
@@ -41,7 +40,7 @@ fn write_with_break_points(text: &str, out: &mut String) {
         let is_long_word =
             unbroken_count >= limits.unbroken_characters && is_breakable(previous) && is_breakable(letter);
         if is_long_word || space_count == limits.fixed_spaces_per_line {
-            text.get(start..index).unwrap_or_default().render_to(out);
+            push_html(out, text.get(start..index).unwrap_or_default());
             out.push_str("<wbr>");
             (unbroken_count, space_count, start) = (0, 0, index);
         }
@@ -50,5 +49,5 @@ fn write_with_break_points(text: &str, out: &mut String) {
         space_count = if is_fixed_space { space_count + 1 } else { 0 };
         previous = letter;
     }
-    text.get(start..).unwrap_or_default().render_to(out);
+    push_html(out, text.get(start..).unwrap_or_default());
 }

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use html5ever::ns;
-use maud::Render as _;
 use url::Url;
 
 use super::blocks::{Block, Placement};
@@ -14,6 +13,7 @@ use super::styles::{Declaration, SelectorTargets, StyleFilter, parse_declaration
 use super::text;
 use crate::mail_viewer::OmittedContent;
 use crate::mail_viewer::images_and_links::ImageAndLinkResolver;
+use crate::mail_viewer::push_html;
 
 /// A longer base would be repeated in every link, and is ignored.
 const MAX_BASE_URL_BYTES: usize = 128;
@@ -246,7 +246,7 @@ impl<'a> Walker<'a, '_> {
 
     fn write_attribute(&mut self, name: &str, value: &str) {
         self.out.extend([" ", name, "=\""]);
-        value.render_to(&mut self.out);
+        push_html(&mut self.out, value);
         self.out.push('"');
     }
 }

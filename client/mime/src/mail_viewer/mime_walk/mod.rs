@@ -503,9 +503,9 @@ mod tests {
             downloads.sort_by_key(|file| file.key);
             assert_eq!(downloads.len(), listed_files.len(), "{name}");
             for (download, listed_file) in downloads.iter().zip(&listed_files) {
-                let mut hash = Sha256::new();
+                let mut hash = digest_io::IoWrapper(Sha256::new());
                 io::copy(&mut download.read_from(0).unwrap(), &mut hash).unwrap();
-                assert_eq!(<[u8; 32]>::from(hash.finalize()), listed_file.sha256, "{name}");
+                assert_eq!(<[u8; 32]>::from(hash.0.finalize()), listed_file.sha256, "{name}");
             }
         }
     }

@@ -27,7 +27,6 @@ use std::time::{Duration, Instant};
 use fairpost_api::tls::ClientIpPrefix;
 use metrics::{Counter, Unit, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::Mutex;
-use rand::Rng as _;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Status;
@@ -238,7 +237,7 @@ impl Drop for QueuedRequest<'_> {
 
 /// A random factor for retry delays, so that clients do not all retry at once.
 fn jitter() -> f64 {
-    rand::thread_rng().gen_range(0.75..1.25)
+    rand::random_range(0.75..1.25)
 }
 
 const EARLY_REJECTIONS_METRIC: &str = "fairpost_grpc_early_rejections_total";

@@ -2,7 +2,7 @@
 
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::ClientCommand;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::adversary::Effect;
 use crate::direct::Driver;
@@ -168,8 +168,8 @@ impl Run<'_> {
         }
         for (member, request) in calls {
             let call = Call { driver_id, server, exchange, member: member.into() };
-            let latency = self.random.gen_range(self.direct.latency.clone());
-            let arrival = self.clock + self.random.gen_range(0..=latency);
+            let latency = self.random.random_range(self.direct.latency.clone());
+            let arrival = self.clock + self.random.random_range(0..=latency);
             self.schedule(
                 arrival,
                 Event::Request { call, request: Box::new(request), reply_at: self.clock + latency },

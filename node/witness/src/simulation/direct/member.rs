@@ -4,7 +4,7 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold_signing::KeyShare;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::direct::{DirectBatch, DirectStorage, DirectWrite, InvalidMessage, PermittedReply, VerifiedCall};
 use crate::epoch::revocations::DatedRevocation;
@@ -76,8 +76,8 @@ impl Run<'_> {
         request: &AdvanceRequest,
     ) -> Result<Option<AdvanceReply>, InvalidMessage> {
         let batch = self.begin_step(caller, member, request)?;
-        if self.random.gen_bool(self.direct.crash_probability) {
-            if self.random.r#gen() {
+        if self.random.random_bool(self.direct.crash_probability) {
+            if self.random.random() {
                 self.write_step(member, &batch);
             }
             self.restart(member);

@@ -10,8 +10,8 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold_signing::deal;
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::adversary::Effect;
@@ -66,15 +66,15 @@ impl fmt::Display for Report {
 impl Run<'_> {
     /// Returns the time from the first request to the proof.
     fn play_mail(&mut self, limit: u64) -> u64 {
-        let number = self.random.gen_range(1..=self.inputs.mail_count);
+        let number = self.random.random_range(1..=self.inputs.mail_count);
         let (inputs, exchange) = (self.inputs, self.inputs.exchanges[usize::from(number) - 1]);
         let command = |verdict| inputs.commands[&(number, verdict)].clone();
         self.draw_conditions();
         let (verdict, server) = (*Verdict::ALL.choose(&mut self.random).unwrap(), self.any_honest());
-        let time_at_server = match (verdict, self.random.gen_range(0..3)) {
-            (Verdict::Expired, _) => GRACE_END_MILLIS + self.random.gen_range(0..3) * 20_000,
+        let time_at_server = match (verdict, self.random.random_range(0..3)) {
+            (Verdict::Expired, _) => GRACE_END_MILLIS + self.random.random_range(0..3) * 20_000,
             (Verdict::Released, 0) => DEADLINE_MILLIS - 12_000,
-            (_, 1) => DEADLINE_MILLIS - self.random.gen_range(12_000..70_000),
+            (_, 1) => DEADLINE_MILLIS - self.random.random_range(12_000..70_000),
             _ => 200_000,
         };
         let request_at = time_at_server.saturating_add_signed(-self.members[server].clock_offset);
@@ -82,11 +82,11 @@ impl Run<'_> {
 
         // The parties may collude with the adversary, and the recipient's key may be stolen.
         let mut verdicts: Vec<Verdict> =
-            Verdict::ALL.into_iter().filter(|_| self.random.gen_bool(0.6)).collect();
+            Verdict::ALL.into_iter().filter(|_| self.random.random_bool(0.6)).collect();
         verdicts.shuffle(&mut self.random);
         self.choose_tactics(exchange, verdicts.iter().copied().map(command).collect());
         verdicts.push(Verdict::Expired);
-        if matches!(verdict, Verdict::Withdrawn | Verdict::Expired) && self.random.gen_bool(0.4) {
+        if matches!(verdict, Verdict::Withdrawn | Verdict::Expired) && self.random.random_bool(0.4) {
             let Command::Revoke(bytes) = inputs.world.revocation(&inputs.world.recipient, self.quorum())
             else {
                 panic!("the fixture builds a revocation")
@@ -103,7 +103,7 @@ impl Run<'_> {
 
         self.admit(server, exchange, command(verdict));
         verdicts.push(verdict);
-        let rival_request = self.random.gen_bool(0.3).then(|| self.random.gen_range(0..20));
+        let rival_request = self.random.random_bool(0.3).then(|| self.random.random_range(0..20));
         for second in 0..limit / 1_000 {
             if rival_request == Some(second) {
                 let verdict = *[Verdict::Released, Verdict::Withdrawn, Verdict::Refused]
@@ -141,10 +141,10 @@ impl Run<'_> {
     /// Draws the network, the clocks within the skew, and the branch of the log that each member is given.
     fn draw_conditions(&mut self) {
         self.direct.latency = [2..=50, 2..=1_000, 1_000..=1_000].choose(&mut self.random).unwrap().clone();
-        self.direct.has_own_drivers = self.random.gen_bool(0.3);
-        let branch_count = self.random.gen_range(1..=BRANCHES);
+        self.direct.has_own_drivers = self.random.random_bool(0.3);
+        let branch_count = self.random.random_range(1..=BRANCHES);
         for (index, member) in self.members.iter_mut().enumerate() {
-            let any_offset = self.random.gen_range(-5_000..=5_000);
+            let any_offset = self.random.random_range(-5_000..=5_000);
             member.clock_offset = *[-5_000, 5_000, any_offset].choose(&mut self.random).unwrap();
             member.storage.install_snapshot(index % branch_count, 0);
         }
@@ -164,7 +164,7 @@ impl Run<'_> {
             (voted, promised, storage.certificate_location(&exchange).unwrap())
         };
         let old_state = state();
-        match self.random.gen_range(0..20) {
+        match self.random.random_range(0..20) {
             0 | 1 => self.logs.append(storage.branch(), self.time(), &commands),
             2 => self.append_misdated(storage.branch(), &commands),
             3..10 => self.apply_and_vote(member),
@@ -173,7 +173,7 @@ impl Run<'_> {
             16 | 17 => {
                 let mut members: Vec<usize> = (0..self.members.len()).collect();
                 members.shuffle(&mut self.random);
-                members.truncate(members.len() - self.random.gen_range(0..2));
+                members.truncate(members.len() - self.random.random_range(0..2));
                 self.try_open_round(number, storage.branch(), &members, 0.0);
             }
             18 => self.ask_for_promise(member, &exchange),

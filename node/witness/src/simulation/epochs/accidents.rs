@@ -2,7 +2,7 @@
 //! while others sign it. The operators then do only what the refusals advise.
 
 use fairpost_proto::ids::Verdict;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::events::Event;
 use super::fixture::{CREATION_TIMES, Fixture, SEEDS_PER_FIXTURE};
@@ -17,14 +17,14 @@ use crate::testing::after;
 
 impl Cluster<'_> {
     pub(super) fn play_accidents(&mut self) {
-        let fork = self.random.gen_bool(0.3);
+        let fork = self.random.random_bool(0.3);
         self.start_epoch(fork, Vec::new());
         if self.has_claims() {
             return self.play_migration();
         }
         for _ in 0..2 {
             self.play_phase(10);
-            if self.random.gen_bool(0.7) {
+            if self.random.random_bool(0.7) {
                 self.jump_clocks();
             }
             self.change_with_cancellations();
@@ -44,10 +44,10 @@ impl Cluster<'_> {
     /// Mails are decided, and perhaps a change is applied, while all clocks are ahead.
     fn jump_clocks(&mut self) {
         let real_clock = self.clock;
-        self.clock += self.random.gen_range(30_000..300_000);
+        self.clock += self.random.random_range(30_000..300_000);
         self.force_some_votes();
         self.disturb_ledgers(self.newest(), self.focus_mail);
-        if self.random.gen_bool(0.2) {
+        if self.random.random_bool(0.2) {
             self.change_with_cancellations();
         }
         self.latest_clock = self.latest_clock.max(self.now());
@@ -56,12 +56,12 @@ impl Cluster<'_> {
 
     fn change_with_cancellations(&mut self) {
         let epoch = self.newest();
-        if self.random.gen_bool(0.2) && self.disabled_rule.is_none() {
-            self.rival_signers.insert((epoch, self.random.gen_range(0..BYZANTINE)));
+        if self.random.random_bool(0.2) && self.disabled_rule.is_none() {
+            self.rival_signers.insert((epoch, self.random.random_range(0..BYZANTINE)));
         }
-        for _ in 0..self.random.gen_range(0..10) {
-            let seat = (epoch, self.random.gen_range(0..BYZANTINE));
-            match self.random.gen_range(0..6) {
+        for _ in 0..self.random.random_range(0..10) {
+            let seat = (epoch, self.random.random_range(0..BYZANTINE));
+            match self.random.random_range(0..6) {
                 0 | 1 => self.member(seat).storage.disk(|disk| disk.epoch.is_cancelled = true),
                 2 => self.member(seat).storage.disk(|disk| disk.epoch.is_reinstated = true),
                 3 => self.run(epoch).restart(seat.1),
@@ -77,7 +77,7 @@ impl Cluster<'_> {
             assert!(!was_reinstated || self.now() < self.latest_clock, "a change never ends");
             self.clock += 5_000;
         }
-        let fork = self.random.gen_bool(0.3);
+        let fork = self.random.random_bool(0.3);
         self.reconfigure(fork, 0);
     }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::Command;
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
 use super::events::Event;
 use super::fixture::{Mail, RETENTION};
@@ -189,11 +189,11 @@ impl Cluster<'_> {
         let attacks =
             [Event::ByzantineVote, Event::AskForPromise, Event::Forge, Event::SendBundle, Event::Submit];
         let (attack, victim) =
-            (*attacks.choose(&mut self.random).unwrap(), self.random.gen_range(0..BYZANTINE));
+            (*attacks.choose(&mut self.random).unwrap(), self.random.random_range(0..BYZANTINE));
         self.apply_event(attack, (epoch, victim), mail);
         let last = self.runs[epoch].logs.last_round(0, &mail.id);
         self.prepare_false_statement(epoch, 0, mail);
-        let queried_members = &[0, 1, 2, BYZANTINE][..self.random.gen_range(3..=4)];
+        let queried_members = &[0, 1, 2, BYZANTINE][..self.random.random_range(3..=4)];
         self.open_round(epoch, mail, 0, queried_members, 0.0);
         let run = self.run(epoch);
         if let Some(next) =

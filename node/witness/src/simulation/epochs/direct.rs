@@ -5,8 +5,8 @@ use std::time::Instant;
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::revocation::ApprovedRevocation;
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
 use super::fixture::{Fixture, Mail, SEEDS_PER_FIXTURE};
 use super::{Cluster, HONEST, Seat, play_script};
@@ -26,8 +26,8 @@ impl<'f> Cluster<'f> {
     pub(super) fn apply_direct_event(&mut self, (epoch, member): Seat, mail: &Mail) {
         let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
         let run = self.run(epoch);
-        (run.direct.crash_probability, run.direct.has_own_drivers) = (0.02, run.random.gen_bool(0.2));
-        match self.random.gen_range(0..12) {
+        (run.direct.crash_probability, run.direct.has_own_drivers) = (0.02, run.random.random_bool(0.2));
+        match self.random.random_range(0..12) {
             0 => {
                 let request = self.sign_command(epoch, mail, verdict);
                 self.run(epoch).admit(member, mail.id, request);
@@ -37,13 +37,13 @@ impl<'f> Cluster<'f> {
                 self.run(epoch).choose_tactics(mail.id, evidence);
             }
             3..7 => _ = self.run(epoch).attack(mail.id),
-            7 if self.random.gen_bool(0.3) => {
+            7 if self.random.random_bool(0.3) => {
                 let revocation = mail.revocations.choose(&mut self.random).unwrap();
                 let members = self.random_members(0.6);
                 self.revoke_directly(revocation, &members);
             }
             _ => {
-                let millis = self.random.gen_range(0..1_500);
+                let millis = self.random.random_range(0..1_500);
                 self.spend_time(epoch, |run| run.play_direct(millis));
             }
         }
@@ -128,7 +128,7 @@ impl<'f> Cluster<'f> {
         let (epoch, start) = (self.newest(), self.clock);
         self.run(epoch).stop_drivers();
         let victim_count = if self.has_direct_rounds { 2 } else { 0 };
-        let victims: Vec<_> = requests.choose_multiple(&mut self.random, victim_count).collect();
+        let victims: Vec<_> = requests.sample(&mut self.random, victim_count).collect();
         for (mail, _) in victims {
             let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
             let evidence = vec![self.sign_command(epoch, mail, verdict)];
@@ -137,7 +137,7 @@ impl<'f> Cluster<'f> {
         }
         for (mail, verdict) in requests {
             let (server, request) =
-                (self.random.gen_range(0..BYZANTINE), self.sign_command(epoch, mail, *verdict));
+                (self.random.random_range(0..BYZANTINE), self.sign_command(epoch, mail, *verdict));
             self.runs[epoch].admit(server, mail.id, request);
         }
         let is_open = |run: &Run<'_>| requests.iter().any(|(mail, _)| run.settled_at(&mail.id).is_none());

@@ -8,7 +8,7 @@ use fairpost_proto::config_change::{ApprovedChange, Change};
 use fairpost_proto::epoch::{EpochStart, write_starts};
 use fairpost_proto::ids::{Digest, Span};
 use fairpost_proto::trust::Trust;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::events::Event;
 use super::fixture::OPERATOR;
@@ -60,7 +60,7 @@ impl Cluster<'_> {
         let approved = ClusterSignedConfig::new(Trust::clone(next), change.to_bytes()).unwrap();
         let mut starts = HONEST.map(|_| {
             let clock = after(0).plus(Span::from_millis(
-                self.clock.saturating_add_signed(self.random.gen_range(-4_000..4_000)),
+                self.clock.saturating_add_signed(self.random.random_range(-4_000..4_000)),
             ));
             let mut from = start_after_loss(clock, trust.view().parameters().skew);
             self.lost_until = self.lost_until.max(from);
@@ -71,13 +71,13 @@ impl Cluster<'_> {
         });
         // One member gets its share so late that a mail is created between the others' starts and its own.
         let (late_member, latest_creation) =
-            (self.random.gen_range(0..BYZANTINE), self.lost_until.plus(Span::from_seconds(90)));
+            (self.random.random_range(0..BYZANTINE), self.lost_until.plus(Span::from_seconds(90)));
         let gap_mail = self
             .fixture
             .mails
             .iter()
             .find(|it| self.lost_until < it.created && it.created <= latest_creation);
-        let gap_mail = gap_mail.filter(|_| self.random.gen_bool(0.7));
+        let gap_mail = gap_mail.filter(|_| self.random.random_bool(0.7));
         if let Some(mail) = gap_mail {
             self.lost_until = mail.created;
             starts[late_member] = Rc::new(ClusterSignedConfig { starts_at: mail.created, ..approved });

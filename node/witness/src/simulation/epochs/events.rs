@@ -4,8 +4,8 @@ use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::vote::QuorumCertificate;
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
 use super::fixture::Mail;
 use super::{Cluster, HONEST, Seat};
@@ -98,13 +98,13 @@ pub(super) const WEIGHTS: [(Event, u32); 33] = [
 impl Cluster<'_> {
     pub(super) fn play(&mut self, events: usize) {
         for _ in 0..events {
-            self.clock += self.random.gen_range(0..200);
+            self.clock += self.random.random_range(0..200);
             let (event, _) = *self.weights.choose_weighted(&mut self.random, |(_, weight)| *weight).unwrap();
-            let epoch = self.random.gen_range(self.oldest_epoch..=self.newest() + 1).min(self.newest());
-            let seat = (epoch, self.random.gen_range(0..BYZANTINE));
-            let mail = if self.random.gen_bool(0.85) { self.focus_mail } else { self.any_mail() };
+            let epoch = self.random.random_range(self.oldest_epoch..=self.newest() + 1).min(self.newest());
+            let seat = (epoch, self.random.random_range(0..BYZANTINE));
+            let mail = if self.random.random_bool(0.85) { self.focus_mail } else { self.any_mail() };
             self.apply_event(event, seat, mail);
-            if self.has_direct_rounds && self.random.gen_bool(0.3) {
+            if self.has_direct_rounds && self.random.random_bool(0.3) {
                 self.apply_direct_event(seat, mail);
             }
         }
@@ -112,7 +112,7 @@ impl Cluster<'_> {
 
     pub(super) fn apply_event(&mut self, event: Event, seat: Seat, mail: &Mail) {
         let ((epoch, member), queried_members, coin_flip) =
-            (seat, self.random_members(0.8), self.random.gen_bool(0.3));
+            (seat, self.random_members(0.8), self.random.random_bool(0.3));
         let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
         let is_forked = self.runs[epoch].faults.fork;
         let branch = self.member(seat).storage.branch();
@@ -155,13 +155,13 @@ impl Cluster<'_> {
             }
             Event::Crash => self.run(epoch).restart(member),
             Event::SwitchBranch if is_forked => self.run(epoch).switch_branch(member),
-            Event::Pause => self.clock += self.random.gen_range(0..15_000),
+            Event::Pause => self.clock += self.random.random_range(0..15_000),
             Event::LongPause if self.now() < mail.expires => self.clock += LIFETIME * 1000,
             Event::Refocus => self.focus_mail = self.any_mail(),
             Event::Revoke => self.revoke(&mail.revocations[usize::from(!coin_flip)], member),
             Event::EndEpoch => {
                 let epoch =
-                    self.random.gen_range(self.oldest_epoch..self.newest().max(self.oldest_epoch + 1));
+                    self.random.random_range(self.oldest_epoch..self.newest().max(self.oldest_epoch + 1));
                 self.end_epoch((epoch, member), coin_flip);
             }
             Event::InheritRevocations => self.inherit_revocations(seat, &queried_members, coin_flip),
@@ -203,7 +203,7 @@ impl Cluster<'_> {
             it.epoch() < Some(epoch as u32)
                 || it.epoch() == Some(epoch as u32) && Some(it.leaf().round) <= last_round
         };
-        let is_forged = self.random.gen_bool(0.5);
+        let is_forged = self.random.random_bool(0.5);
         let certificate =
             if is_forged { self.forged_certificate(mail, epoch) } else { self.any_certificate(mail) };
         self.runs[epoch].false_claims =
@@ -221,13 +221,14 @@ impl Cluster<'_> {
         for member in pair {
             self.import((epoch, member), mail, sources, false);
         }
-        if self.has_direct_rounds && self.random.gen_bool(0.6) {
-            let milestone = if self.random.gen_bool(0.7) { Milestone::Token } else { Milestone::Certificate };
+        if self.has_direct_rounds && self.random.random_bool(0.6) {
+            let milestone =
+                if self.random.random_bool(0.7) { Milestone::Token } else { Milestone::Certificate };
             return self.force_direct_round((epoch, member), mail, &command, milestone);
         }
         let run = self.run(epoch);
         if run.logs.last_round(run.members[member].storage.branch(), &mail.id).is_none() {
-            let only_branch = run.random.gen_bool(0.5).then(|| run.members[member].storage.branch());
+            let only_branch = run.random.random_bool(0.5).then(|| run.members[member].storage.branch());
             run.append(only_branch, &[command.into()]);
         }
         run.force_vote(pair, &mail.id);
@@ -237,7 +238,7 @@ impl Cluster<'_> {
     /// Forces random verdicts on a few mails in the newest epoch.
     pub(super) fn force_some_votes(&mut self) {
         for _ in 0..4 {
-            let (mail, member) = (self.any_mail(), self.random.gen_range(0..BYZANTINE));
+            let (mail, member) = (self.any_mail(), self.random.random_range(0..BYZANTINE));
             self.apply_event(Event::ForceVote, (self.newest(), member), mail);
         }
     }
@@ -246,11 +247,11 @@ impl Cluster<'_> {
         let candidates = [(); 3].map(|()| self.any_mail());
         let is_fresh = |mail: &&Mail| !self.authorized_commands.iter().any(|(id, _)| *id == mail.id);
         let mail = candidates.into_iter().find(is_fresh).unwrap_or(candidates[0]);
-        if self.random.gen_bool(0.5) {
+        if self.random.random_bool(0.5) {
             let branch = |member: usize| self.member((epoch, member % BYZANTINE)).storage.branch();
             let isolated = (member..).find(|it| branch(it + 1) == branch(it + 2)).unwrap();
             // Sometimes only the member on the other branch gets the revocation.
-            let isolated = isolated + if self.random.gen_bool(0.4) { 2 } else { 0 };
+            let isolated = isolated + if self.random.random_bool(0.4) { 2 } else { 0 };
             self.apply_event(Event::Revoke, (epoch, isolated % BYZANTINE), mail);
         } else {
             self.apply_event(Event::ForceVote, (epoch, member), mail);
@@ -273,9 +274,9 @@ impl Cluster<'_> {
     }
 
     fn race_epochs(&mut self, member: usize) {
-        let (new, mail, is_old_first) = (self.newest(), self.any_mail(), self.random.gen_bool(0.5));
+        let (new, mail, is_old_first) = (self.newest(), self.any_mail(), self.random.random_bool(0.5));
         let (old, quorum) =
-            (self.random.gen_range(self.oldest_epoch..new), [member, (member + 2) % BYZANTINE, BYZANTINE]);
+            (self.random.random_range(self.oldest_epoch..new), [member, (member + 2) % BYZANTINE, BYZANTINE]);
         // If both epochs consider a mail their own, wait for its creation.
         let (new_start, old_end) = (self.starts[new][0].starts_at, self.starts[old + 1][0].starts_at);
         let contested_mail =
@@ -289,8 +290,8 @@ impl Cluster<'_> {
         for epoch in old..new {
             self.pass_on_revocations(epoch, &quorum);
         }
-        if self.random.gen_bool(0.4) {
-            let forged_record = self.false_record(mail).filter(|_| self.random.gen_bool(0.5));
+        if self.random.random_bool(0.4) {
+            let forged_record = self.false_record(mail).filter(|_| self.random.random_bool(0.5));
             for other in HONEST {
                 self.offer_records((new, other), forged_record.as_slice());
                 let queried_members = self.random_members(0.9);
@@ -333,7 +334,7 @@ impl Cluster<'_> {
         if !signers.iter().any(is_revoked) {
             self.authorized_commands.insert((mail.id, verdict));
         }
-        let commands = if self.random.gen_bool(0.3) { &mail.reissued_commands } else { &mail.commands };
+        let commands = if self.random.random_bool(0.3) { &mail.reissued_commands } else { &mail.commands };
         commands[&verdict].clone()
     }
 
@@ -352,7 +353,7 @@ impl Cluster<'_> {
         self.submitted_revocations.insert(certificate);
         let run = self.run(epoch);
         let only_branch =
-            run.random.gen_bool(0.7).then(|| run.members[(lagging + 1) % BYZANTINE].storage.branch());
+            run.random.random_bool(0.7).then(|| run.members[(lagging + 1) % BYZANTINE].storage.branch());
         run.append(only_branch, &[Command::Revoke(revocation.to_bytes())]);
         let mut confirmations = RevocationConfirmations::new(&run.inputs.world.view);
         if run.faults.disabled_rule == Some(DisabledSafetyRule::RevocationQuorum) {

@@ -23,7 +23,7 @@ use fairpost_proto::threshold_signing::{
     KeyShare, Message, Polynomial, Token, reshared_commitment, reshared_share,
 };
 use fairpost_proto::trust::Trust;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
@@ -131,8 +131,8 @@ impl Fixture {
             (ChaCha8Rng::seed_from_u64(seed / SEEDS_PER_FIXTURE), CREATION_TIMES.map(|it| (it, LIFETIME)));
         if seed >= SEEDS_PER_FIXTURE {
             for (created, lifetime) in &mut times[1..] {
-                *created = random.gen_range(0..=2 * *created + 40);
-                *lifetime = random.gen_range(1..=LIFETIME).div_ceil(if random.r#gen() { 1 } else { 10 });
+                *created = random.random_range(0..=2 * *created + 40);
+                *lifetime = random.random_range(1..=LIFETIME).div_ceil(if random.random() { 1 } else { 10 });
             }
             times.sort_unstable();
         }
@@ -210,11 +210,11 @@ impl Fixture {
     ) -> PlannedEpoch {
         let (old, mut trust) = (&previous.inputs.world, Trust::clone(&previous.trust));
         let mut identities = old.identities.clone();
-        if random.gen_bool(0.6) {
-            identities[random.gen_range(0..MEMBERS)] = newcomer;
+        if random.random_bool(0.6) {
+            identities[random.random_range(0..MEMBERS)] = newcomer;
         }
-        if random.gen_bool(0.5) {
-            identities.swap(BYZANTINE, random.gen_range(0..BYZANTINE));
+        if random.random_bool(0.5) {
+            identities.swap(BYZANTINE, random.random_range(0..BYZANTINE));
         }
         let mut draft = old.view.constitution().draft();
         draft.parameters = parameters;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fairpost_proto::ids::{Span, Verdict};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::Cluster;
 use super::fixture::{Mail, RETENTION};
@@ -52,19 +52,19 @@ impl Cluster<'_> {
     /// The Byzantine member combines any verdict, evidence and certificate with any token that exists.
     fn forward_verdict(&mut self, mail: &Mail, verdict: Verdict) {
         let [token_mail, evidence_mail] =
-            [(); 2].map(|()| if self.random.gen_bool(0.7) { mail } else { self.any_mail() });
+            [(); 2].map(|()| if self.random.random_bool(0.7) { mail } else { self.any_mail() });
         let Some(actual_verdict) = self.verdict(token_mail) else { return };
         let [verdict, evidence_verdict] =
-            [(); 2].map(|()| if self.random.gen_bool(0.7) { actual_verdict } else { verdict });
+            [(); 2].map(|()| if self.random.random_bool(0.7) { actual_verdict } else { verdict });
         let evidence = evidence_mail.commands[&evidence_verdict]
             .evidence
             .as_deref()
-            .filter(|_| self.random.gen_bool(0.6));
+            .filter(|_| self.random.random_bool(0.6));
         let token = &self.fixture.token(token_mail, actual_verdict);
         let answer = ForwardedVerdict { verdict, evidence: evidence.unwrap_or_default(), token };
         let (trust, nro) = (&self.plan[self.newest()].trust, mail.nro());
         let (terms, certificate) = (&nro.payload().terms, self.any_certificate(evidence_mail));
-        if answer.is_valid(trust, terms, self.random.r#gen(), self.now())
+        if answer.is_valid(trust, terms, self.random.random(), self.now())
             || certificate.is_some_and(|it| answer.is_proved(trust, terms, nro.bytes(), &it.to_bytes()))
         {
             assert_eq!(self.verdict(mail), Some(verdict), "a false verdict is passed on");

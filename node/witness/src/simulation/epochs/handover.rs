@@ -9,8 +9,8 @@ use fairpost_proto::epoch::{EpochStart, write_starts};
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::trust::Trust;
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
 use super::fixture::{Mail, RETENTION};
 use super::{Cluster, HONEST, Seat};
@@ -35,7 +35,7 @@ impl Cluster<'_> {
         let (mut starts, mut agreed_starts) = (BTreeMap::<_, BTreeMap<_, _>>::new(), Vec::new());
         // The Byzantine member or an operator asks for any start. That member signs all, so several can get a quorum.
         let (mut from, mut attempts) = (self.any_start(), 0..100);
-        while agreed_starts.is_empty() || self.random.gen_bool(0.2) {
+        while agreed_starts.is_empty() || self.random.random_bool(0.2) {
             assert!(attempts.next().is_some(), "no start is agreed");
             for member in self.random_members(0.8).into_iter().filter(|member| *member != BYZANTINE) {
                 self.play(events);
@@ -49,7 +49,7 @@ impl Cluster<'_> {
                 let all: Vec<_> = honest.values().cloned().chain([byzantine_start]).collect();
                 Rc::new(ClusterSignedConfig::new(Trust::clone(&next.trust), write_starts(&all)).unwrap())
             }));
-            from = match self.random.gen_range(0..3) {
+            from = match self.random.random_range(0..3) {
                 0 => self.any_start(),
                 // Members retry with the latest start that one of them has signed.
                 1 => starts.keys().last().copied().unwrap_or(from),
@@ -61,7 +61,7 @@ impl Cluster<'_> {
 
     /// A start time for the next epoch, often at either end of the window in which all honest members sign.
     pub(super) fn any_start(&mut self) -> Timestamp {
-        match self.random.gen_range(0..3) {
+        match self.random.random_range(0..3) {
             0 => self.now().plus(Span::from_seconds(30)),
             1 => self.now().plus(Span::from_seconds(65)),
             _ => self.run(self.newest()).any_time(),
@@ -113,10 +113,10 @@ impl Cluster<'_> {
     pub(super) fn start_epoch(&mut self, fork: bool, starts: Vec<Rc<ClusterSignedConfig>>) {
         let inputs = &self.plan[self.runs.len()].inputs;
         let faults = Faults { byzantine: true, fork, disabled_rule: self.disabled_rule };
-        let mut run = Run::new(inputs, faults, self.random.r#gen());
+        let mut run = Run::new(inputs, faults, self.random.random());
         run.clock = self.clock;
         for member in HONEST {
-            run.members[member].clock_offset = self.random.gen_range(-4_000..4_000);
+            run.members[member].clock_offset = self.random.random_range(-4_000..4_000);
             run.members[member].storage.disk(|disk| {
                 disk.epoch.signed_config = starts.choose(&mut self.random).cloned();
                 disk.epoch.history = self.histories.entry(inputs.world.key(member)).or_default().clone();
@@ -213,7 +213,7 @@ impl Cluster<'_> {
                 listing.dates = Arc::new(list.iter().map(|(id, it)| (*id, it.revoked_at)).collect());
                 listing.is_complete = member.engine.has_all_revocations(is_relayed);
                 listing.has_ended = member.storage.disk(|disk| disk.epoch.next.is_some());
-            } else if self.random.gen_bool(0.2) {
+            } else if self.random.random_bool(0.2) {
                 listing.dates = Arc::new(self.false_revocation(&reports, source));
             }
             reports.put(source, listing);
@@ -361,12 +361,12 @@ impl Cluster<'_> {
             lists.add(ListSource::Peer(BYZANTINE + 1), Timestamp::EPOCH, Timestamp::EPOCH);
         }
         for &other in queried_members {
-            while other == BYZANTINE && self.random.gen_bool(0.3) {
+            while other == BYZANTINE && self.random.random_bool(0.3) {
                 let listed_mail = self.fixture.mails.choose(&mut self.random).unwrap();
                 self.import(seat, listed_mail, queried_members, is_relayed);
             }
             let records_complete_after = match other {
-                BYZANTINE if self.random.gen_bool(0.5) => Some(Timestamp::EPOCH),
+                BYZANTINE if self.random.random_bool(0.5) => Some(Timestamp::EPOCH),
                 BYZANTINE => Some(self.run(seat.0).any_time()),
                 _ => self.import_list(seat, other, queried_members, is_relayed),
             };

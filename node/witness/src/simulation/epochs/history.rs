@@ -6,8 +6,8 @@ use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 use fairpost_proto::vote::QuorumCertificate;
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
 use super::fixture::{Mail, RETENTION};
 use super::storage::History;
@@ -86,11 +86,11 @@ impl Cluster<'_> {
     pub(super) fn false_record(&mut self, mail: &Mail) -> Option<VerdictRecord> {
         let actual_verdict = self.verdict(mail);
         // An invalid token is rare, because rejecting it costs a pairing.
-        let verdict = actual_verdict.or(self.random.gen_bool(0.02).then_some(Verdict::Withdrawn))?;
+        let verdict = actual_verdict.or(self.random.random_bool(0.02).then_some(Verdict::Withdrawn))?;
         let ClientCommand { nro, evidence, .. } = mail.commands[&verdict].clone();
         let leaf = mail.leaf(verdict, mail.created);
         let mut record = VerdictRecord {
-            epoch: self.random.gen_range(0..=self.newest() + 1) as u32,
+            epoch: self.random.random_range(0..=self.newest() + 1) as u32,
             leaf,
             nro: Some(nro),
             evidence,
@@ -98,16 +98,16 @@ impl Cluster<'_> {
             certificate: None,
             token: self.fixture.token(mail, actual_verdict.unwrap_or(Verdict::Expired)),
         };
-        if self.random.gen_bool(0.7) {
+        if self.random.random_bool(0.7) {
             (record.nro, record.evidence, record.dropped) = (None, None, Some(after(0)));
         }
-        if self.random.gen_bool(0.7) {
+        if self.random.random_bool(0.7) {
             record.leaf.time = Timestamp::from_millis(after(0).millis() - RETENTION.millis()).unwrap();
-        } else if self.random.gen_bool(0.5) {
+        } else if self.random.random_bool(0.5) {
             record.leaf.time = self.run(self.newest()).any_time();
         }
         if let Some(former) = self.plan[..self.oldest_epoch].choose(&mut self.random)
-            && self.random.gen_bool(0.5)
+            && self.random.random_bool(0.5)
         {
             record.epoch = former.trust.view().epoch();
             record.certificate = Some(former.inputs.world.certificate(record.leaf, &HONEST).to_bytes());
@@ -125,8 +125,10 @@ impl Cluster<'_> {
         let world = &self.plan[..previous].choose(&mut self.random)?.inputs.world;
         let (verdict, time) = (*Verdict::ALL.choose(&mut self.random)?, self.run(previous).any_time());
         // Mostly the same leaf again, so that several members hear of it.
-        let earlier_forgery = self.forged_leaves.get(&mail.id).copied().filter(|_| self.random.gen_bool(0.9));
-        let genuine = self.any_certificate(mail).filter(|_| self.random.gen_bool(0.3)).map(|it| *it.leaf());
+        let earlier_forgery =
+            self.forged_leaves.get(&mail.id).copied().filter(|_| self.random.random_bool(0.9));
+        let genuine =
+            self.any_certificate(mail).filter(|_| self.random.random_bool(0.3)).map(|it| *it.leaf());
         let leaf = earlier_forgery.or(genuine).unwrap_or_else(|| mail.leaf(verdict, time));
         self.forged_leaves.insert(mail.id, leaf);
         Some(world.certificate(Leaf { round: self.run(previous).any_round(), ..leaf }, &HONEST))
@@ -136,7 +138,7 @@ impl Cluster<'_> {
     pub(super) fn false_closing(&mut self, mail: &Mail, previous: usize) -> Closing {
         let (mut closing, probabilities) = (Closing::default(), self.lie_probabilities);
         let [record, genuine, forged, blocked, since, round, receipt] =
-            probabilities.map(|it| self.random.gen_bool(it));
+            probabilities.map(|it| self.random.random_bool(it));
         if record {
             closing.record = self.false_record(mail).map(|it| it.to_bytes()).unwrap_or_default();
         }

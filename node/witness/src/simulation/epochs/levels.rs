@@ -2,7 +2,7 @@
 
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::fixture::OPERATOR;
 use super::{Cluster, Seat};
@@ -13,10 +13,11 @@ impl Cluster<'_> {
     /// The operator asks for a level up to the next view's, or the Byzantine member for any. Both name any epoch.
     pub(super) fn upgrade(&mut self, seat: Seat) {
         let (world, storage) = (&self.plan[seat.0].inputs.world, self.member(seat).storage.clone());
-        let level = if self.random.gen_bool(0.9) { self.random.gen_range(0..6) } else { self.random.r#gen() };
-        let is_operator = level <= self.plan[1].trust.view().level().get() && self.random.gen_bool(0.5);
+        let level =
+            if self.random.random_bool(0.9) { self.random.random_range(0..6) } else { self.random.random() };
+        let is_operator = level <= self.plan[1].trust.view().level().get() && self.random.random_bool(0.5);
         let key = if is_operator { signing_key(OPERATOR) } else { world.identities[BYZANTINE].clone() };
-        let epoch = self.random.gen_range(0..=world.view.epoch() + 1);
+        let epoch = self.random.random_range(0..=world.view.epoch() + 1);
         let upgrade = ApprovedUpgrade::new(Upgrade { cluster: world.view.cluster(), epoch, level }, &key);
         let old_level = storage.level(&world.view).get();
         self.run(seat.0).append(Some(storage.branch()), &[Command::Upgrade(upgrade.to_bytes())]);

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::fixture::{CREATION_TIMES, Fixture};
 use super::{Cluster, HONEST, play_script};
@@ -23,7 +23,7 @@ type Claims = BTreeSet<ExchangeId>;
 impl Cluster<'_> {
     pub(super) fn play_migration(&mut self) {
         self.play_phase(60);
-        let fork = self.random.gen_bool(0.4);
+        let fork = self.random.random_bool(0.4);
         self.reconfigure(fork, 0);
         let latest_start = self.starts[1].iter().map(|start| start.starts_at).max().unwrap();
         self.clock = self.clock.max(latest_start.millis() - after(0).millis()) + 5_000;
@@ -35,7 +35,7 @@ impl Cluster<'_> {
         // The earlier release votes in the new epoch by the same rule as the conversion.
         self.force_some_votes();
 
-        let is_finished = HONEST.map(|_| self.random.gen_bool(0.6));
+        let is_finished = HONEST.map(|_| self.random.random_bool(0.6));
         for member in HONEST {
             let freezes = claims[member].is_some() && !self.is_disabled(DisabledSafetyRule::MigrationFreeze);
             self.member((0, member)).storage.disk(|disk| disk.epoch.is_frozen = freezes);
@@ -65,7 +65,7 @@ impl Cluster<'_> {
     fn write_claims(&mut self, member: usize) -> Option<Claims> {
         self.announce_view((0, member), &self.starts[1][0]);
         self.run(0).restart(member);
-        let has_time = self.random.gen_bool(0.85);
+        let has_time = self.random.random_bool(0.85);
         let storage = &self.member((0, member)).storage;
         let is_claimed = |id: &ExchangeId| {
             storage.voted_round(id).unwrap().is_some() || storage.standing(id).unwrap().is_some()
@@ -81,9 +81,10 @@ impl Cluster<'_> {
         for other in self.random_members(0.85) {
             if other == BYZANTINE {
                 let records_complete_after =
-                    if self.random.gen_bool(0.8) { Timestamp::EPOCH } else { self.run(0).any_time() };
+                    if self.random.random_bool(0.8) { Timestamp::EPOCH } else { self.run(0).any_time() };
                 let ids = self.fixture.mails.iter().map(|mail| mail.id);
-                fetched.push((records_complete_after, ids.filter(|_| self.random.gen_bool(0.1)).collect()));
+                fetched
+                    .push((records_complete_after, ids.filter(|_| self.random.random_bool(0.1)).collect()));
             } else {
                 fetched.extend(honest_claims[other].clone().map(|claims| (Timestamp::EPOCH, claims)));
             }
@@ -112,7 +113,7 @@ impl Cluster<'_> {
         for _ in 0..3 {
             let (mail, sources) = (self.any_mail(), self.random_members(0.9));
             for (epoch, verdict) in [(1, Verdict::Withdrawn), (0, Verdict::Released)] {
-                let member = self.random.gen_range(0..BYZANTINE);
+                let member = self.random.random_range(0..BYZANTINE);
                 self.force_vote((epoch, member), mail, verdict, &sources);
             }
         }

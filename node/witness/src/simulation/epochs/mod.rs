@@ -31,7 +31,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::vote::QuorumCertificate;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use self::disaster::AbandonedBranch;
@@ -128,7 +128,7 @@ impl<'f> Cluster<'f> {
     }
 
     fn play_periods(&mut self) {
-        let fork = self.random.gen_bool(0.3);
+        let fork = self.random.random_bool(0.3);
         self.start_epoch(fork, Vec::new());
         if self.has_claims() {
             return self.play_migration();
@@ -136,18 +136,18 @@ impl<'f> Cluster<'f> {
         for (period, period_start) in (1..).zip(PERIOD_STARTS) {
             self.clock = period_start * 1000;
             self.focus_mail = self.any_mail();
-            self.lie_probabilities = [(); 7].map(|()| [0.0, 0.0, 0.2, 0.9][self.random.gen_range(0..4)]);
+            self.lie_probabilities = [(); 7].map(|()| [0.0, 0.0, 0.2, 0.9][self.random.random_range(0..4)]);
             // The second change may come before the first has taken effect.
-            let changes_overlap = self.random.gen_bool(0.3);
+            let changes_overlap = self.random.random_bool(0.3);
             for is_first in [true, false] {
                 self.play_phase(if changes_overlap { 20 } else { 50 });
-                let fork = self.random.gen_bool(0.4);
-                if self.random.gen_bool(self.disaster_probability) {
+                let fork = self.random.random_bool(0.4);
+                if self.random.random_bool(self.disaster_probability) {
                     self.recover(fork);
                     self.play_phase(100);
                     continue;
                 }
-                let mail_with_stolen_key = self.random.gen_bool(0.15).then(|| self.any_mail());
+                let mail_with_stolen_key = self.random.random_bool(0.15).then(|| self.any_mail());
                 if let Some(mail) = mail_with_stolen_key {
                     self.revoke(&mail.revocations[0], 0);
                 }
@@ -177,8 +177,9 @@ impl<'f> Cluster<'f> {
 
     /// Plays this many events, with newly drawn weights.
     fn play_phase(&mut self, events: usize) {
-        self.weights =
-            WEIGHTS.map(|(event, it)| (event, it * [0, 1, 1, 1, 2, 4][self.random.gen_range(0..6)])).into();
+        self.weights = WEIGHTS
+            .map(|(event, it)| (event, it * [0, 1, 1, 1, 2, 4][self.random.random_range(0..6)]))
+            .into();
         self.play(events);
     }
 
@@ -206,7 +207,7 @@ impl<'f> Cluster<'f> {
     }
 
     fn random_members(&mut self, probability: f64) -> Vec<usize> {
-        let mut members: Vec<usize> = (0..MEMBERS).filter(|_| self.random.gen_bool(probability)).collect();
+        let mut members: Vec<usize> = (0..MEMBERS).filter(|_| self.random.random_bool(probability)).collect();
         members.shuffle(&mut self.random);
         members
     }
@@ -215,8 +216,8 @@ impl<'f> Cluster<'f> {
     fn any_mail(&mut self) -> &'f Mail {
         let count =
             self.fixture.mails.partition_point(|it| it.created <= self.now().plus(Span::from_seconds(10)));
-        let first = if self.random.gen_bool(0.8) { count.saturating_sub(4) } else { 0 };
-        &self.fixture.mails[self.random.gen_range(first..count)]
+        let first = if self.random.random_bool(0.8) { count.saturating_sub(4) } else { 0 };
+        &self.fixture.mails[self.random.random_range(first..count)]
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use ed25519_dalek::SigningKey;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
 use super::super::attempt::Attempt;
@@ -214,8 +214,8 @@ impl Harness {
 
     /// Performs a member's next actions. Returns whether it queued a new message, or crashed and needs another turn.
     fn step_member(&mut self, member: u16) -> bool {
-        let chance = |rng: &mut ChaCha20Rng, percent| rng.gen_range(0..100) < percent;
-        let mut seeds = ChaCha20Rng::seed_from_u64(self.rng.r#gen());
+        let chance = |rng: &mut ChaCha20Rng, percent| rng.random_range(0..100) < percent;
+        let mut seeds = ChaCha20Rng::seed_from_u64(self.rng.random());
         if chance(&mut self.rng, self.fault_rates.crash / 4) {
             // Restart from the disk and the log.
             self.ceremony = replay_from(&self.start, &self.log);
@@ -285,7 +285,7 @@ impl Harness {
     /// Lets the members send messages, and appends these to the log in random order, until no member has a new one.
     pub(super) fn run(&mut self) {
         for _ in 0..20_000 {
-            if self.pending.is_empty() || self.rng.gen_range(0..3) == 0 {
+            if self.pending.is_empty() || self.rng.random_range(0..3) == 0 {
                 let mut members: Vec<u16> = self.members().collect();
                 members.shuffle(&mut self.rng);
                 let was_idle = self.pending.is_empty();
@@ -295,10 +295,10 @@ impl Harness {
                 }
                 continue;
             }
-            let index = self.rng.gen_range(0..self.pending.len());
+            let index = self.rng.random_range(0..self.pending.len());
             let message = self.pending.swap_remove(index);
             let [is_lost, is_duplicated] = [self.fault_rates.loss, self.fault_rates.duplication]
-                .map(|percent| self.rng.gen_range(0..100) < percent);
+                .map(|percent| self.rng.random_range(0..100) < percent);
             if is_lost {
                 continue;
             }

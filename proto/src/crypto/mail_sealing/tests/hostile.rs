@@ -39,11 +39,10 @@ fn a_copy_of_an_invalid_lock_is_refused() {
         )
         .unwrap();
         use hpke::{Deserializable as _, Serializable as _};
-        let (key, ciphertext) = hpke::single_shot_seal::<
+        let (key, ciphertext) = hpke::single_shot_seal_with_rng::<
             hpke::aead::ChaCha20Poly1305,
             hpke::kdf::HkdfSha256,
             hpke::kem::X25519HkdfSha256,
-            _,
         >(
             &hpke::OpModeS::Base,
             &public,

@@ -15,7 +15,7 @@ use fairpost_tests::damage::surviving_proofs;
 use fairpost_tests::history::Answer;
 use fairpost_tests::{CommandOutput, DEADLINE, ctl, eventually, wait_for_epoch_start, wait_for_proofs};
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::super::AROUND;
@@ -40,9 +40,9 @@ struct Disaster {
 
 fn draw(seed: u64) -> (Vec<Disaster>, ChaCha8Rng) {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    let disasters = (0..random.gen_range(1..=2)).map(|_| {
-        let has_change = random.r#gen();
-        Disaster { has_change, is_renewed: random.r#gen(), is_saved_again: random.gen_ratio(1, 4) }
+    let disasters = (0..random.random_range(1..=2)).map(|_| {
+        let has_change = random.random();
+        Disaster { has_change, is_renewed: random.random(), is_saved_again: random.random_ratio(1, 4) }
     });
     (disasters.collect(), random)
 }
@@ -95,18 +95,18 @@ fn damage(backup: &str, random: &mut ChaCha8Rng) -> anyhow::Result<Remains> {
     let first =
         files.iter().position(|file| has_records(file)).context("the backup has no file with records")?;
     files.swap(0, first);
-    let victim_count = random.gen_range(1..=3);
+    let victim_count = random.random_range(1..=3);
     let mut remains = Remains { has_manifest: true, has_summaries: true, ..Remains::default() };
     for (index, file) in files.iter().enumerate() {
         let intact = fs::read(file)?;
-        let (mut bytes, offset) = (intact.clone(), intact.len() * random.gen_range(0..1000) / 1000);
+        let (mut bytes, offset) = (intact.clone(), intact.len() * random.random_range(0..1000) / 1000);
         let kind = if index < victim_count {
             pick(random, &["flipped", "zeroed", "cut", "deleted"])
         } else {
             "intact"
         };
         match kind {
-            "flipped" => bytes[offset] ^= 1 << random.gen_range(0..8),
+            "flipped" => bytes[offset] ^= 1 << random.random_range(0..8),
             "zeroed" => bytes.chunks_mut(SECTOR).nth(offset / SECTOR).context("no sector")?.fill(0),
             "cut" => bytes.truncate(offset),
             "deleted" => bytes.clear(),

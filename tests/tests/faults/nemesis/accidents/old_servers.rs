@@ -15,8 +15,8 @@ use fairpost_proto::proof::Proof;
 use fairpost_proto::verify::verify;
 use fairpost_tests::history::Answer;
 use fairpost_tests::{DEADLINE, eventually, wait_for_epoch_start, wait_for_proofs};
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tonic::Code;
 
@@ -43,11 +43,11 @@ impl StaleRecovery {
         // A quorum of old servers could give a second verdict.
         let count = pick(random, &[0, 1, 1, 1, 2]);
         Self {
-            abandoned_changes: random.gen_range(1..=3),
-            returning: [0, 1, 2, 3].choose_multiple(random, count).copied().collect(),
-            keeps_addresses: count == 0 || random.gen_ratio(2, 3),
-            is_change_delivered: random.gen_ratio(1, 3),
-            has_later_change: random.r#gen(),
+            abandoned_changes: random.random_range(1..=3),
+            returning: [0, 1, 2, 3].sample(random, count).copied().collect(),
+            keeps_addresses: count == 0 || random.random_ratio(2, 3),
+            is_change_delivered: random.random_ratio(1, 3),
+            has_later_change: random.random(),
         }
     }
 }

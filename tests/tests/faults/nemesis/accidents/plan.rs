@@ -1,7 +1,7 @@
 //! Draws an accident, its victims and a procedure from a seed.
 
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,10 +74,10 @@ impl Plan {
         // After a recovery, no server runs on the old files.
         let long_lasting = if procedure == Recovery { Lasts::Forever } else { Lasts::ThroughProcedure };
         let database = pick(random, &["", "", "witness", "witness", "ledger", "log", "history"]);
-        let accident = match random.gen_range(0..12) {
+        let accident = match random.random_range(0..12) {
             0 => Accident::Lag,
             1 => Accident::OperatorsClock { ahead_seconds: pick(random, &[-86_400, -600, 600, 86_400]) },
-            2 => Accident::Interrupted { after_millis: random.gen_range(20..1500) },
+            2 => Accident::Interrupted { after_millis: random.random_range(20..1500) },
             3 => Accident::Repeated,
             _ => Accident::Files {
                 kind: pick(
@@ -85,15 +85,15 @@ impl Plan {
                     &[".log", ".log", ".log", ".sst", ".sst", ".sst", "MANIFEST", "CURRENT", ".json"],
                 ),
                 database,
-                is_missing: random.gen_ratio(2, 3),
+                is_missing: random.random_ratio(2, 3),
                 lasts: pick(random, &[Lasts::UntilProcedure, long_lasting, Lasts::Forever]),
             },
         };
         let count = pick(random, &[1, 2, 4, 4]);
-        let victims = [0, 1, 2, 3].choose_multiple(random, count).copied().collect();
+        let victims = [0, 1, 2, 3].sample(random, count).copied().collect();
         let [state, restart] =
             [(); 2].map(|()| pick(random, &[State::Running, State::Stopped, State::Killed]));
-        let has_history = database == "history" || random.gen_ratio(1, 4);
+        let has_history = database == "history" || random.random_ratio(1, 4);
         Self { accident, victims, state, restart, procedure, has_history }
     }
 

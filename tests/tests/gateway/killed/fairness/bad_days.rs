@@ -12,8 +12,8 @@ use fairpost::{Span, Timestamp};
 use fairpost_fixtures::clamd::Clamd;
 use fairpost_tests::postfix::reserve_ports;
 use fairpost_tests::{Cluster, eventually};
-use rand::seq::{IteratorRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
@@ -111,7 +111,7 @@ async fn statements_agree_with_what_happened() {
             // actions.
             let next = actions[index..].iter().position(|later| later.is_restore());
             if let Some(distance) = next.filter(|_| scenario.backup.is_none())
-                && scenario.run.random.gen_range(0..=distance) == 0
+                && scenario.run.random.random_range(0..=distance) == 0
             {
                 Box::pin(scenario.back_up(actions[index + distance] != Action::RestoreWithOtherTools)).await;
             }
@@ -276,7 +276,7 @@ impl Scenario {
 
     /// Runs one ordinary event: an acceptance, a withdrawal, or the release of a deferred invitation.
     async fn routine_event(&mut self) {
-        match self.run.random.gen_range(0..4) {
+        match self.run.random.random_range(0..4) {
             0 => self.accept().await,
             1 => self.withdraw(Party::Sender).await,
             _ => {
@@ -503,7 +503,7 @@ impl Scenario {
     }
 
     async fn withdraw(&mut self, party: Party) {
-        let is_deferred = self.run.random.gen_bool(0.7);
+        let is_deferred = self.run.random.random_bool(0.7);
         let letter = self.choose_letter(is_deferred, (party == Party::Sender).then_some(SENDER)).await;
         self.withdraw_letter(letter, party).await;
     }

@@ -37,7 +37,7 @@ impl QueueGateway {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let page = format!("http://{}/m/{}", listener.local_addr().unwrap(), self.delivery(mail).await.link);
         tokio::spawn(crate::frontends::pickup_pages::serve(self.gateway.clone(), listener));
-        let browser = reqwest::Client::builder()
+        let browser = crate::common::network::http_client()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .build()

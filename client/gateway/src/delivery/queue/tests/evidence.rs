@@ -10,7 +10,7 @@ use fairpost::{
     verify,
 };
 use fairpost_fixtures::mock_cluster::Behaviour::Dead;
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 
 use super::fixture::{QueueGateway, open_gateway};
 use crate::admin::{backup, export};
@@ -65,7 +65,7 @@ impl QueueGateway {
             let mail = MessageParser::new().parse(bytes).unwrap();
             let files = mail
                 .attachments()
-                .map(|file| (file.attachment_name().unwrap().to_owned(), file.contents().to_vec()));
+                .map(|file| (file.attachment_name().unwrap().to_owned(), file.decoded().into_owned()));
             ParsedMail {
                 subject: mail.subject().unwrap().to_owned(),
                 text: mail.body_text(0).unwrap().into_owned(),

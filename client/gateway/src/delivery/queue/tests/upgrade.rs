@@ -33,7 +33,10 @@ impl QueueGateway {
     }
 
     pub(super) async fn query_i64(&self, query: &str) -> i64 {
-        sqlx::query_scalar(query).fetch_one(&*self.gateway.store.database().pool()).await.unwrap()
+        sqlx::query_scalar(sqlx::AssertSqlSafe(query))
+            .fetch_one(&*self.gateway.store.database().pool())
+            .await
+            .unwrap()
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairpost::client::{Client, Options};
 use fairpost::{Proof, SealedMail, Spool, Verdict, delivery_certificate, verify};
 use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest};
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 
 use super::fixture::{QueueGateway, RelayedMail};
 use crate::config::Config;
@@ -48,14 +48,14 @@ impl QueueGateway {
         assert!(from.starts_with("<bounce+") && to == "<anna@example.org>", "{from} {to}");
         let outcome = self.gateway.texts.get("de").get(&format!("outcome-{}", stage.name()));
         assert_eq!(mail.subject(), Some(format!("{outcome}: Kündigung").as_str()));
-        assert_eq!(mail.in_reply_to().as_text(), Some("one@example.org"));
+        assert_eq!(mail.in_reply_to().and_then(|ids| ids.first()), Some("one@example.org"));
         assert!(
             !mail.message_id().unwrap().contains(&self.mail.id),
             "the ID stays secret: it authenticates bounces"
         );
-        mail.attachment(0).map(|attached| {
+        mail.attachments().next().map(|attached| {
             assert_eq!(attached.attachment_name(), Some("certificate.pdf"));
-            attached.contents().to_vec()
+            attached.decoded().into_owned()
         })
     }
 }

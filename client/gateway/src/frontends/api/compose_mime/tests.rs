@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairpost::Timestamp;
 use fairpost_mime::mime::Entity;
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 use serde_json::{Value, json};
 
 use super::*;
@@ -56,10 +56,7 @@ fn all_fields_arrive_as_they_were() {
     let mail = mail.unwrap();
     let mail = MessageParser::new().parse(&mail).unwrap();
     let from = mail.from().unwrap().first().unwrap();
-    assert_eq!(
-        (from.name.as_deref(), from.address.as_deref()),
-        (Some("Muster, Anna"), Some("anna@example.org"))
-    );
+    assert_eq!((from.name(), from.address()), (Some("Muster, Anna"), Some("anna@example.org")));
     assert!(
         mail.subject()
             .unwrap()
@@ -68,12 +65,12 @@ fn all_fields_arrive_as_they_were() {
     assert_eq!(mail.body_text(0).unwrap().replace("\r\n", "\n"), "Grüße\n.\nFrom here");
     assert_eq!(mail.body_html(0).unwrap(), "<p>Grüße");
     let files: Vec<_> =
-        mail.attachments().map(|part| (part.attachment_name().unwrap(), part.contents())).collect();
-    assert_eq!(files[0], ("Verträge \"alt\".pdf", file.as_slice()));
-    assert_eq!(files[1], ("b", file.as_slice()));
-    assert_eq!(files[2], ("c", file.as_slice()));
-    assert_eq!(files[3], ("d.eml", &[][..]));
-    assert_eq!(files[4], ("e.csv", &b"a\nb\r\nc\r"[..]));
+        mail.attachments().map(|part| (part.attachment_name().unwrap(), part.decoded())).collect();
+    assert_eq!(files[0], ("Verträge \"alt\".pdf", file.as_slice().into()));
+    assert_eq!(files[1], ("b", file.as_slice().into()));
+    assert_eq!(files[2], ("c", file.as_slice().into()));
+    assert_eq!(files[3], ("d.eml", (&[][..]).into()));
+    assert_eq!(files[4], ("e.csv", (&b"a\nb\r\nc\r"[..]).into()));
 }
 
 /// Gateways of consecutive releases recognize a retried request's mail by its bytes, so `expected.eml` never changes.

@@ -2,7 +2,7 @@
 
 use axum::routing::post;
 use axum::{Json, Router};
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 use serde_json::{Value, json};
 use simple_dns::rdata::{MX, RData};
 use simple_dns::{CLASS, Name, Packet, ResourceRecord};
@@ -101,7 +101,7 @@ impl GatewayStack {
             .unwrap()
             .1;
         let postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let client = crate::common::network::http_client().no_proxy().build().unwrap();
         let stack =
             Self { gateway, postfix, provider, events, unread: Vec::new(), webhook, client, api: url, key };
         stack.post("/webhooks", &json!({"url": webhook_url})).await;

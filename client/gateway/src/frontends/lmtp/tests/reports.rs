@@ -144,7 +144,8 @@ async fn outsiders_mails_are_wrapped_and_unsigned() {
                 Some("receipts@certified.example.org")
             );
             assert!(text(&raw).contains(words) && raw.is_ascii(), "{raw}");
-            let attached = String::from_utf8_lossy(notice.attachment(0).unwrap().contents());
+            let attached =
+                String::from_utf8_lossy(&notice.attachments().next().unwrap().decoded()).into_owned();
             assert_eq!(attached.trim_end(), original.trim_end());
         }
         assert_eq!(sent.stored_mail().await.detail, "");

@@ -11,7 +11,7 @@ use fairpost::Verdict;
 use fairpost::internal::confirmation::Confirmation;
 use fairpost_proto::cose::{Signed, unverified_payload};
 use fairpost_proto::evidence::Nro;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::signer::Signer;
@@ -106,7 +106,7 @@ impl Page<'_> {
             .format(id, &[("sender", sender), ("provider", &self.presentation.brand.provider.name)])
     }
 
-    fn render(&self, status: StatusCode, title_id: &str, content: &Markup) -> Response {
+    fn render(&self, status: StatusCode, title_id: &str, content: &Html) -> Response {
         let title = self.translate(title_id);
         let content = html! {
             h1 { (title) }

@@ -1,7 +1,7 @@
 //! Tests of large downloads.
 
 use axum::http::StatusCode;
-use rand::RngCore as _;
+use rand::Rng as _;
 
 use super::PickupGateway;
 use super::opened_mail::{base64_part, multipart, part};
@@ -10,7 +10,7 @@ use crate::testing::stored_file;
 #[tokio::test]
 async fn downloads_resume_without_decrypting_again() {
     let (pickup, mut file) = (PickupGateway::new().await, vec![0; 3_500_000]);
-    rand::rngs::OsRng.fill_bytes(&mut file);
+    fairpost_proto::os_rng().fill_bytes(&mut file);
     let mail =
         multipart("mixed", &[part("text/plain", "June."), base64_part("application/zip; name=a.zip", &file)]);
     let (delivery, mut stranger) = (pickup.deliver(&mail).await, pickup.browser().await);

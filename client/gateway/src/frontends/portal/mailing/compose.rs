@@ -2,7 +2,7 @@
 //!
 //! No ordinary draft becomes a mailing, since its files and its reference were chosen for one person.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::personal_files::{MAX_MAILING_BYTES, PerRecipientFiles};
 use super::table::MAX_ROWS;
@@ -15,7 +15,7 @@ pub(in crate::frontends::portal) fn recipients_section(
     form: &FormView<'_>,
     path: &str,
     files: &PerRecipientFiles,
-) -> Markup {
+) -> Html {
     let limits = [("limit", &*MAX_ROWS.to_string()), ("size", &user.format_size(MAX_MAILING_BYTES))];
     let limits = user.texts.format("mailing-limits", &limits);
     html! {

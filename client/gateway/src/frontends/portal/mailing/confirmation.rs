@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use fairpost::{Address, Timestamp};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::access::VisibleMailing;
 use super::check::{CONCURRENT_LOOKUPS, DraftMailing};
@@ -58,12 +58,12 @@ impl Questions {
         self.0.is_empty() || fields.get("confirmed") == self.digest()
     }
 
-    pub(super) fn render(&self) -> Markup {
+    pub(super) fn render(&self) -> Html {
         html! { @for question in &self.0 { p.warning { (question) } } }
     }
 
     /// The questions, and the box that confirms them.
-    pub(super) fn render_with_checkbox(&self, user: &User) -> Markup {
+    pub(super) fn render_with_checkbox(&self, user: &User) -> Html {
         html! {
             @if !self.0.is_empty() {
                 (self.render())

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use axum::Extension;
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::access::VisibleMailing;
 use crate::common::idn::display_address;
@@ -56,7 +56,7 @@ pub(in crate::frontends::portal) async fn show(Extension(user): Extension<User>)
     Ok(layout::page(&user, StatusCode::OK, &title, &content))
 }
 
-fn item(user: &User, visible_mailing: &VisibleMailing) -> Markup {
+fn item(user: &User, visible_mailing: &VisibleMailing) -> Html {
     html! {
         li {
             div {

@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use fairpost::Timestamp;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use super::access::{RowDetails, VisibleMailing};
 use super::list;
@@ -64,7 +64,7 @@ pub(in crate::frontends::portal) async fn show(
         (unhandled_banner(&user, &visible_mailing))
         @if is_changing {
             p { a #refresh href=(user.link_with_query(&path, &[])) { (user.translate("mailing-refresh")) } }
-            script type="module" { (PreEscaped(layout::PROGRESS_SCRIPT)) }
+            script type="module" { (Html::from_already_escaped_const(layout::PROGRESS_SCRIPT)) }
         }
         (status_tiles(&user, &visible_mailing, status))
         .columns {
@@ -90,7 +90,7 @@ pub(in crate::frontends::portal) async fn show(
     Ok(layout::page(&user, StatusCode::OK, title, &content))
 }
 
-fn result_of_action(user: &User, undecided_count: usize) -> Markup {
+fn result_of_action(user: &User, undecided_count: usize) -> Html {
     let number = |name| user.query.get(name).parse().ok().filter(|count| *count > 0);
     html! {
         @if let Some(count) = number("reminded") {
@@ -116,7 +116,7 @@ fn result_of_action(user: &User, undecided_count: usize) -> Markup {
     }
 }
 
-fn progress(user: &User, visible_mailing: &VisibleMailing) -> Markup {
+fn progress(user: &User, visible_mailing: &VisibleMailing) -> Html {
     let total = visible_mailing.count_rows(|state| !state.is_unsent());
     let sent = total - visible_mailing.count_rows(RowState::awaits_invitation);
     let numbers = [("count", &*sent.to_string()), ("total", &total.to_string())];
@@ -134,7 +134,7 @@ fn progress(user: &User, visible_mailing: &VisibleMailing) -> Markup {
     }
 }
 
-fn unsent_banner(user: &User, visible_mailing: &VisibleMailing) -> Markup {
+fn unsent_banner(user: &User, visible_mailing: &VisibleMailing) -> Html {
     let (unsent_count, resumable_count) =
         (visible_mailing.count_rows(RowState::is_unsent), visible_mailing.resumable_count(user));
     let started_at = visible_mailing.mailing.started_at;
@@ -163,7 +163,7 @@ fn unsent_banner(user: &User, visible_mailing: &VisibleMailing) -> Markup {
 }
 
 /// Offers to print the failed letters that nobody has marked as handled.
-fn unhandled_banner(user: &User, visible_mailing: &VisibleMailing) -> Markup {
+fn unhandled_banner(user: &User, visible_mailing: &VisibleMailing) -> Html {
     let (count, failed_count) =
         (visible_mailing.unhandled_rows().len(), visible_mailing.count_rows(RowState::needs_paper_letter));
     html! {
@@ -180,7 +180,7 @@ fn unhandled_banner(user: &User, visible_mailing: &VisibleMailing) -> Markup {
     }
 }
 
-fn status_tiles(user: &User, visible_mailing: &VisibleMailing, selected_status: &str) -> Markup {
+fn status_tiles(user: &User, visible_mailing: &VisibleMailing, selected_status: &str) -> Html {
     let mut tiles = vec![("", "portal-all", visible_mailing.rows.len())];
     tiles.extend(counts_by_status(&visible_mailing.rows));
     let problems = visible_mailing.rows.iter().filter(|row| has_problem(row)).count();
@@ -197,7 +197,7 @@ fn status_tiles(user: &User, visible_mailing: &VisibleMailing, selected_status: 
     }
 }
 
-fn downloads(user: &User, visible_mailing: &VisibleMailing, content_kept_until: Option<Timestamp>) -> Markup {
+fn downloads(user: &User, visible_mailing: &VisibleMailing, content_kept_until: Option<Timestamp>) -> Html {
     let has_mails = visible_mailing.rows.iter().any(|row| row.mail.is_some());
     let downloads = [
         (
@@ -234,7 +234,7 @@ fn downloads(user: &User, visible_mailing: &VisibleMailing, content_kept_until: 
     }
 }
 
-fn table(user: &User, entries: &[RowDetails]) -> Markup {
+fn table(user: &User, entries: &[RowDetails]) -> Html {
     html! {
         table.outcomes {
             thead { tr {

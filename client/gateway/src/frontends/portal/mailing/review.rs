@@ -7,7 +7,7 @@ use axum::extract::{Path, Request};
 use axum::http::StatusCode;
 use axum::response::Response;
 use fairpost_common::text::sanitized_line;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::check::{DraftMailing, Findings};
 use super::columns::{Columns, column_name};
@@ -84,7 +84,7 @@ pub(in crate::frontends::portal) async fn show(
     Ok(layout::page(&user, status, &title, &content))
 }
 
-fn problems(user: &User, plan: &Plan, findings: &Findings) -> Markup {
+fn problems(user: &User, plan: &Plan, findings: &Findings) -> Html {
     let count = findings.problems.values().map(Vec::len).sum();
     html! {
         @if count > 0 {
@@ -106,7 +106,7 @@ fn problems(user: &User, plan: &Plan, findings: &Findings) -> Markup {
     }
 }
 
-fn files(user: &User, path: &str, title: &str, files: &[StoredFile]) -> Markup {
+fn files(user: &User, path: &str, title: &str, files: &[StoredFile]) -> Html {
     html! {
         @if !files.is_empty() {
             section.card.flush.findings.urgent {
@@ -126,7 +126,7 @@ fn files(user: &User, path: &str, title: &str, files: &[StoredFile]) -> Markup {
     }
 }
 
-fn columns(user: &User, plan: &Plan, needs_phone: bool) -> Markup {
+fn columns(user: &User, plan: &Plan, needs_phone: bool) -> Html {
     let table = &plan.table;
     let mut choices = vec![(String::new(), user.translate("mailing-no-column"))];
     choices.extend((0..table.width()).map(|column| {
@@ -171,7 +171,7 @@ fn details(
     draft_mailing: &DraftMailing,
     findings: &Findings,
     questions: &Questions,
-) -> Markup {
+) -> Html {
     let DraftMailing { mailing, letter, plan } = draft_mailing;
     let common_file_names: Vec<_> = letter.files.iter().map(|file| file.name.as_str()).collect();
     let mut facts = vec![
@@ -206,7 +206,7 @@ fn details(
     }
 }
 
-fn letters(user: &User, path: &str, rows: &[Row]) -> Markup {
+fn letters(user: &User, path: &str, rows: &[Row]) -> Html {
     let visible_count = if user.query.non_empty("all").is_some() { rows.len() } else { PAGE_SIZE };
     html! {
         h2.inset { (user.texts.format_count("mailing-letter-count", rows.len())) }

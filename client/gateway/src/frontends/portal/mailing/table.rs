@@ -123,7 +123,7 @@ fn detect_separator(text: &str) -> u8 {
         let split = lines(text, *separator).take(SAMPLE_LINES).filter(|line| line.cells.len() > 1);
         split.filter(|line| line.has_cell(|cell| address(cell).is_some())).count()
     };
-    [b',', b';', b'\t'].into_iter().max_by_key(score).unwrap_or(b'\t')
+    b",;\t".iter().copied().max_by_key(score).unwrap_or(b'\t')
 }
 
 /// The non-empty lines, without trailing empty cells. One cell beyond [`MAX_COLUMNS`] is kept, so that the caller can

@@ -4,7 +4,7 @@
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::UTF_8;
 use fairpost_common::text::sanitized_line;
-use maud::{Markup, html};
+use maud::{Html, html};
 use multer::Field;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -42,7 +42,7 @@ pub(super) fn is_spreadsheet(name: &str) -> bool {
     is_workbook(name) || ["csv", "tsv", "tab"].contains(&extension(name).as_str())
 }
 
-pub(super) fn render_notes(user: &User, fields: &Fields) -> Markup {
+pub(super) fn render_notes(user: &User, fields: &Fields) -> Html {
     let notes = LOAD_NOTE_FIELDS.into_iter().filter(|(name, _)| fields.non_empty(name).is_some());
     let sentences: Vec<_> = notes.map(|(_, id)| user.translate(id)).collect();
     html! { @if !sentences.is_empty() { p.note role="status" { (sentences.join(" ")) } } }

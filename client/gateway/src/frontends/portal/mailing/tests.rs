@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use fairpost_hostile::{Target, run};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
-use rand::seq::SliceRandom as _;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::plan::{Plan, RowError};
@@ -182,8 +182,8 @@ fn tables_end_at_their_limits() {
 }
 
 fn respell(random: &mut StdRng, name: &str) -> String {
-    let name = if random.gen_bool(0.5) { name.to_uppercase() } else { name.to_owned() };
-    if random.gen_bool(0.5) { name.nfd().collect() } else { name }
+    let name = if random.random_bool(0.5) { name.to_uppercase() } else { name.to_owned() };
+    if random.random_bool(0.5) { name.nfd().collect() } else { name }
 }
 
 /// Writes rows as some spreadsheet would. Also returns their numbers there.
@@ -191,7 +191,7 @@ fn export(random: &mut StdRng, rows: &[[String; 4]]) -> (String, Vec<u32>) {
     let separator = *["\t", ";", ","].choose(random).unwrap();
     let mut order = [0, 1, 2, 3];
     order.shuffle(random);
-    let quotes_all = random.gen_bool(0.3);
+    let quotes_all = random.random_bool(0.3);
     let quote = |cell: &str| match quotes_all || cell.contains(separator) || cell.contains(['"', '\n']) {
         true => format!("\"{}\"", cell.replace('"', "\"\"")),
         false => cell.to_owned(),
@@ -203,13 +203,13 @@ fn export(random: &mut StdRng, rows: &[[String; 4]]) -> (String, Vec<u32>) {
         ["Contact", "Nom", "Réf.", "Nom du fichier"],
     ];
     let mut lines =
-        Vec::from_iter(random.gen_bool(0.5).then(|| "Tenants, March; by office@example.org".to_owned()));
-    lines.extend(random.gen_bool(0.3).then(String::new));
-    lines.extend(headings.get(random.gen_range(0..4)).copied().map(line));
+        Vec::from_iter(random.random_bool(0.5).then(|| "Tenants, March; by office@example.org".to_owned()));
+    lines.extend(random.random_bool(0.3).then(String::new));
+    lines.extend(headings.get(random.random_range(0..4)).copied().map(line));
     let mut numbers = Vec::new();
     for row in rows {
-        while random.gen_bool(0.2) {
-            lines.push(separator.repeat(random.gen_range(0..4)));
+        while random.random_bool(0.2) {
+            lines.push(separator.repeat(random.random_range(0..4)));
         }
         lines.push(line(row.each_ref().map(String::as_str)));
         numbers.push(lines.len().try_into().unwrap());
@@ -229,13 +229,13 @@ fn random_tables_give_each_row_its_file() {
         let mut rows = Vec::new();
         let mut files = vec![file("spare", &name(20))];
         let mut invalid_rows = BTreeSet::new();
-        let count = random.gen_range(1..12);
+        let count = random.random_range(1..12);
         for row in 0..count {
-            let mut address = format!("t{}@example.net", random.gen_range(0..5));
+            let mut address = format!("t{}@example.net", random.random_range(0..5));
             let mut cell = respell(random, &name(row));
             files.push(file(&row.to_string(), &respell(random, &name(row))));
             invalid_rows.insert(row);
-            match random.gen_range(0..20) {
+            match random.random_range(0..20) {
                 0 => _ = files.pop(),
                 1 => files.push(file("twin", &respell(random, &name(row)))),
                 2 if row + 1 < count => address.clear(),

@@ -220,10 +220,10 @@ async fn users_text_stays_text() {
     let row = csv::Reader::from_reader(export.as_bytes()).records().next().unwrap().unwrap();
     assert_eq!([&row[3], &row[4]], ["'=1+1\"></textarea><img src=x> X-Added: yes;'@SUM(1)"; 2]);
     let (invitation, (_, mail)) = (portal.await_mail(BEN, "/m/").await, portal.accept(BEN).await);
-    assert!(invitation.header("X-Added").is_none() && mail.header("X-Added").is_none());
+    assert!(invitation.headers().get("X-Added").is_none() && mail.headers().get("X-Added").is_none());
     assert_eq!(mail.subject().unwrap(), TEXT.replace("\r\n", " "));
     assert_eq!(
-        (mail.body_text(0).unwrap().trim(), mail.attachment(0).unwrap().contents()),
-        (TEXT, &b"<p>"[..])
+        (mail.body_text(0).unwrap().trim(), mail.attachments().next().unwrap().decoded()),
+        (TEXT, b"<p>".into())
     );
 }

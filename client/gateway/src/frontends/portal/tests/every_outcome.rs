@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fairpost::{Proof, Trust, Verdict, content_proof, delivery_certificate, verify};
 use fairpost_proto::ids::Digest;
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 use serde_json::json;
 use tokio::net::TcpListener;
 
@@ -61,7 +61,10 @@ impl Sender {
             Channel::Api => {
                 let attachments = [json!({"name": FILE_NAME, "content": attachment})];
                 let body = json!({"from": ANNA, "to": to, "subject": "Termination", "text": TEXT, "attachments": attachments});
-                let request = reqwest::Client::new().post(format!("{}/mails", self.portal.api));
+                let request = crate::common::network::http_client()
+                    .build()
+                    .unwrap()
+                    .post(format!("{}/mails", self.portal.api));
                 let request = request.bearer_auth(&self.api_key).header("content-type", "application/json");
                 request.body(body.to_string()).send().await.unwrap().error_for_status().unwrap();
             }
@@ -86,7 +89,7 @@ impl Sender {
         match stage {
             Stage::Accepted => drop(portal.accept(to).await),
             Stage::Refused => {
-                let client = reqwest::Client::new();
+                let client = crate::common::network::http_client().build().unwrap();
                 client.post(format!("{link}/code")).send().await.unwrap();
                 let code = code_in(&portal.await_mail(to, "Your code").await);
                 let fields = [("code", code.as_str()), ("sure", "yes")];
@@ -108,10 +111,10 @@ impl Sender {
     async fn file(&self, channel: Channel, mail: &Mail) -> (String, Vec<u8>) {
         let final_attachment = |bytes: &[u8]| {
             let notification = MessageParser::new().parse(bytes)?;
-            let file = notification.attachment(0)?;
+            let file = notification.attachments().next()?;
             let name = file.attachment_name().filter(|name| name.ends_with("certificate.pdf"))?;
             let is_about_mail = notification.body_text(0)?.contains(&mail.exchange);
-            is_about_mail.then(|| (name.to_owned(), file.contents().to_vec()))
+            is_about_mail.then(|| (name.to_owned(), file.decoded().into_owned()))
         };
         let attachment = self.portal.mailboxes.wait_for_mail(ANNA, 0, final_attachment).await;
         match channel {
@@ -122,7 +125,10 @@ impl Sender {
     }
 
     async fn fetch(&self, mail: &Mail, kind: &str) -> (String, Vec<u8>) {
-        let request = reqwest::Client::new().get(format!("{}/mails/{}/{kind}", self.portal.api, mail.id));
+        let request = crate::common::network::http_client()
+            .build()
+            .unwrap()
+            .get(format!("{}/mails/{}/{kind}", self.portal.api, mail.id));
         let response = request.bearer_auth(&self.api_key).send().await.unwrap().error_for_status().unwrap();
         let name = response.headers()["content-disposition"].to_str().unwrap().to_owned();
         (name, response.bytes().await.unwrap().to_vec())
@@ -177,7 +183,7 @@ async fn one_file_proves_each_letter_for_years() {
         let message =
             MessageParser::new().parse(&letter).unwrap_or_else(|| panic!("{case} proves no letter"));
         assert!(message.body_text(0).unwrap().contains(TEXT), "{case}");
-        assert_eq!(message.attachment(0).unwrap().contents(), attachment, "{case}");
+        assert_eq!(message.attachments().next().unwrap().decoded(), attachment, "{case}");
         let first_page = pdf_text(&pdf).split('\u{c}').next().unwrap().to_owned();
         let warnings = [name.contains("discloses-letter"), first_page.contains("discloses the letter")];
         assert_eq!(warnings, [*stage != Stage::Accepted; 2], "{case}: {name}");
@@ -187,7 +193,19 @@ async fn one_file_proves_each_letter_for_years() {
         if *stage != Stage::Accepted {
             let link = gateway.store.expect_delivery(&mail.exchange).await.link;
             let url = format!("{}/m/{link}/certificate", gateway.config.pickup_url().unwrap());
-            copies.push(reqwest::get(url).await.unwrap().bytes().await.unwrap().to_vec());
+            copies.push(
+                crate::common::network::http_client()
+                    .build()
+                    .unwrap()
+                    .get(url)
+                    .send()
+                    .await
+                    .unwrap()
+                    .bytes()
+                    .await
+                    .unwrap()
+                    .to_vec(),
+            );
         }
         for copy in copies {
             assert_eq!(verify_offline(&copy, trust), (exchange.clone(), *verdict, Vec::new()), "{case}");
@@ -227,7 +245,7 @@ async fn an_oversized_letter_names_its_second_file() {
     anna.get(&path).await.expect(200, &format!("also save this file: <a href=\"{path}/evidence/opening"));
     let download = anna.get(&format!("{path}/evidence/certificate")).await;
     assert!(!download.headers["content-disposition"].to_str().unwrap().contains("discloses"));
-    for pdf in [&download.bytes, notification.attachment(0).unwrap().contents()] {
+    for pdf in [&download.bytes[..], &notification.attachments().next().unwrap().decoded()] {
         let first_page = pdf_text(pdf).split('\u{c}').next().unwrap().to_owned();
         assert!(first_page.contains(".opening") && !first_page.contains("discloses"), "{first_page}");
     }

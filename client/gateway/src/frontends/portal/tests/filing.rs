@@ -3,7 +3,7 @@
 use std::io::Read as _;
 
 use fairpost::Span;
-use mail_parser::{MessageParser, MimeHeaders as _};
+use mail_parser::MessageParser;
 
 use super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address};
 use crate::delivery::evidence;
@@ -25,8 +25,9 @@ pub(super) async fn clean_up_after(gateway: &Gateway, mail: &Mail, days: u64) ->
 async fn check_references(portal: PortalGateway) {
     let store = &portal.gateway.store;
     let erasing = portal.open_second(|config| config.evidence.keep_references = false).await;
-    let count =
-        async |query: &str| sqlx::query(query).fetch_all(&*store.database().pool()).await.unwrap().len();
+    let count = async |query: &str| {
+        sqlx::query(sqlx::AssertSqlSafe(query)).fetch_all(&*store.database().pool()).await.unwrap().len()
+    };
     let search = async |words: &str| {
         portal.log_in(CLERK).await.get(&format!("/?mailbox={PARTNER}&reference={words}")).await
     };
@@ -144,7 +145,13 @@ async fn the_reference_reaches_the_sender_alone() {
         let notification = portal.await_mail(ANNA, subject).await;
         assert!(notification.body_text(0).unwrap().contains(REFERENCE), "{subject}");
         assert!(
-            notification.attachment(0).unwrap().attachment_name().unwrap().starts_with("KP-2026-114-Müller_")
+            notification
+                .attachments()
+                .next()
+                .unwrap()
+                .attachment_name()
+                .unwrap()
+                .starts_with("KP-2026-114-Müller_")
         );
     }
     let posting = anna.get(&format!("{path}/evidence/posting-certificate")).await;
@@ -153,10 +160,13 @@ async fn the_reference_reaches_the_sender_alone() {
     );
     assert!(pdf_text(&posting.bytes).contains(REFERENCE));
 
-    let mut received = vec![String::from_utf8_lossy(letter.raw_message()).into_owned()];
+    let mut received = vec![String::from_utf8_lossy(letter.raw()).into_owned()];
     for mail in portal.mails_of(ANNA).await {
         for (_, stored) in portal.mailboxes.mails_to(mail.recipient.as_str()) {
-            received.push(format!("{:?}", MessageParser::new().parse(&stored.mail[..]).unwrap().parts));
+            for part in MessageParser::new().parse(&stored.mail[..]).unwrap().parts() {
+                received.extend(part.headers().iter().map(|field| format!("{:?}", field.value())));
+                received.push(String::from_utf8_lossy(&part.decoded()).into_owned());
+            }
         }
         let (certificate, mut pdf) =
             (Box::pin(evidence::recipient_certificate(&portal.gateway, &mail)), Vec::new());
@@ -165,7 +175,14 @@ async fn the_reference_reaches_the_sender_alone() {
         let link = portal.gateway.store.expect_delivery(&mail.exchange).await.link;
         for page in ["", "/mail", "/mail/whole", "/certificate"] {
             let url = format!("{}/m/{link}{page}", portal.gateway.config.pickup_url().unwrap());
-            let response = reqwest::Client::new().get(url).header("cookie", &cookie).send().await.unwrap();
+            let response = crate::common::network::http_client()
+                .build()
+                .unwrap()
+                .get(url)
+                .header("cookie", &cookie)
+                .send()
+                .await
+                .unwrap();
             received.push(format!("{:?}", response.headers()));
             received.push(response.text().await.unwrap());
         }
@@ -185,7 +202,7 @@ async fn the_zip_file_accounts_for_every_mail() {
     page.expect(200, &format!("Withdrawal requested by {MANAGER}"));
     let notification = portal.await_mail(ANNA, "Withdrawn:").await;
     assert_eq!(
-        notification.attachment(0).unwrap().attachment_name(),
+        notification.attachments().next().unwrap().attachment_name(),
         Some("A-B-7_discloses-letter_certificate.pdf")
     );
     let mut mail = clean_up_after(&portal.gateway, &portal.mails_of(ANNA).await[0], 500).await.unwrap();

@@ -12,7 +12,11 @@ async fn finds(portal: &PortalGateway, field: &str, typed: &str, mail: &Mail) ->
 }
 
 async fn sql(portal: &PortalGateway, statement: &str) -> usize {
-    sqlx::query(statement).fetch_all(&*portal.gateway.store.database().pool()).await.unwrap().len()
+    sqlx::query(sqlx::AssertSqlSafe(statement))
+        .fetch_all(&*portal.gateway.store.database().pool())
+        .await
+        .unwrap()
+        .len()
 }
 
 async fn check_words(portal: &PortalGateway) {

@@ -152,7 +152,10 @@ impl PortalGateway {
 
     /// Accepts the recipient's mail on the pickup pages. Returns the session's cookie, and the mail.
     pub(super) async fn accept(&self, recipient: &str) -> (String, Message<'static>) {
-        let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();
+        let client = crate::common::network::http_client()
+            .redirect(reqwest::redirect::Policy::none())
+            .build()
+            .unwrap();
         let invitation = self.await_mail(recipient, "/m/").await.body_text(0).unwrap().into_owned();
         let link = invitation.split_whitespace().find(|word| word.contains("/m/")).unwrap();
         client.post(format!("{link}/code")).send().await.unwrap();

@@ -72,7 +72,7 @@ async fn an_accepted_letter_outlasts_its_opening() {
         let (_, received) = portal.accept(recipient).await;
         portal.await_mail(ANNA, &format!("Accepted: {recipient}")).await;
         for _ in 0..2 {
-            assert_eq!(anna.get(&format!("{path}/letter.eml")).await.bytes, received.raw_message());
+            assert_eq!(anna.get(&format!("{path}/letter.eml")).await.bytes, received.raw());
             portal.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
         }
         anna.get(&path).await.expect_all(200, &["Read the letter", "Proves the outcome and what you wrote"]);

@@ -1,7 +1,6 @@
 //! Copies of the outcome and notices of withdrawal, by the portal, the API and header fields.
 
 use fairpost::delivery_certificate;
-use mail_parser::MimeHeaders as _;
 use serde_json::{Value, json};
 
 use super::fixture::{ANNA, BEN, PortalGateway};
@@ -16,7 +15,11 @@ pub(super) async fn post_to_api(portal: &PortalGateway, path: &str, body: &Value
         .await
         .unwrap()
         .1;
-    let request = reqwest::Client::new().post(format!("{}{path}", portal.api)).bearer_auth(key);
+    let request = crate::common::network::http_client()
+        .build()
+        .unwrap()
+        .post(format!("{}{path}", portal.api))
+        .bearer_auth(key);
     let response =
         request.header("content-type", "application/json").body(body.to_string()).send().await.unwrap();
     (response.status().as_u16(), serde_json::from_slice(&response.bytes().await.unwrap()).unwrap())
@@ -34,7 +37,11 @@ async fn a_copy_has_the_content_after_acceptance() {
     portal.accept(tenant).await;
     let copy = portal.await_mail(COUNSEL, "Accepted: certified mail to tenant@").await;
     assert!(
-        delivery_certificate::read(copy.attachment(0).unwrap().contents()).unwrap().unwrap().sealed.is_some()
+        delivery_certificate::read(&*copy.attachments().next().unwrap().decoded())
+            .unwrap()
+            .unwrap()
+            .sealed
+            .is_some()
     );
     assert_eq!(portal.mails_of(carla).await.len(), 1);
 
@@ -57,14 +64,15 @@ async fn the_portal_reminds_and_withdraws_with_a_notice() {
     assert!(notice.body_html(0).unwrap().contains("Wrong &lt;b&gt;date"));
     let own = portal.await_mail(ANNA, "Withdrawn:").await;
     assert_eq!(
-        own.attachment(0).unwrap().attachment_name(),
+        own.attachments().next().unwrap().attachment_name(),
         Some("discloses-letter_certificate.pdf"),
         "without keep_references"
     );
     for mail in [&notice, &copy] {
         assert!(!format!("{:?} {:?}", mail.subject(), mail.body_text(0)).contains("Termination"));
     }
-    let embedded = delivery_certificate::read(copy.attachment(0).unwrap().contents()).unwrap().unwrap();
+    let embedded =
+        delivery_certificate::read(&*copy.attachments().next().unwrap().decoded()).unwrap().unwrap();
     assert!(embedded.sealed.is_none() && embedded.opening.is_none());
     anna.post(&format!("{path}/remind"), &[]).await.expect_all(200, &["no longer possible", "Withdrawn"]);
 }

@@ -1,6 +1,7 @@
 //! Stops and withdraws a mailing, and says how far its rows are ahead of the relay.
 
 use fairpost::{Address, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Row as _};
 
 use super::rows::sql_list;
@@ -77,7 +78,7 @@ impl Store {
         let change = self.database.transact(move |connection| {
             Box::pin(async move {
                 update_mailing.execute(&mut *connection).await?;
-                sqlx::query(&update_rows)
+                sqlx::query(AssertSqlSafe(update_rows.as_str()))
                     .bind(&id)
                     .bind(reason.name())
                     .bind(hold as i64)
@@ -142,7 +143,7 @@ impl Store {
             Hold::None as i64
         );
         let latest_lease_end = millis(fairpost::now().plus(LEASE).plus(LEASE));
-        let query = sqlx::query(&query)
+        let query = sqlx::query(AssertSqlSafe(query.as_str()))
             .bind(id)
             .bind(latest_lease_end)
             .bind(i64::from(with_failed))
@@ -170,7 +171,11 @@ pub(super) async fn release_holds(
         family::DELIVER.name_sql(&["mail"]),
         family::REINVITE.name_sql(&["mail", &format!("'{}'", Attempt::default())])
     );
-    sqlx::query(&make_due).bind(id).bind(millis(now)).execute(&mut *connection).await?;
+    sqlx::query(AssertSqlSafe(make_due.as_str()))
+        .bind(id)
+        .bind(millis(now))
+        .execute(&mut *connection)
+        .await?;
     // A summary may have counted the hold among the row's reported obstacles (`told`), which must not hide the next
     // obstacle.
     let release = format!(
@@ -178,5 +183,5 @@ pub(super) async fn release_holds(
          WHERE {is_stopped}",
         Hold::None as i64
     );
-    sqlx::query(&release).bind(id).execute(connection).await.map(drop)
+    sqlx::query(AssertSqlSafe(release.as_str())).bind(id).execute(connection).await.map(drop)
 }

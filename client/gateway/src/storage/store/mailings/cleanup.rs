@@ -1,6 +1,7 @@
 //! Mailings in retention, erasure, restores and the audit of files.
 
 use fairpost::{Address, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use crate::common::concurrently;
@@ -112,7 +113,10 @@ impl Store {
             let names = concurrently::try_map(group, |row| async move {
                 let id: String = row.try_get("id")?;
                 let is_unreadable = self.files.read_intact(&draft_file_name(&id)).await?.is_none()
-                    && database.fetch_optional(sqlx::query(still_needed).bind(&id)).await?.is_some();
+                    && database
+                        .fetch_optional(sqlx::query(AssertSqlSafe(still_needed.as_str())).bind(&id))
+                        .await?
+                        .is_some();
                 anyhow::Ok(is_unreadable.then(|| draft_file_name(&id)))
             })
             .await?;

@@ -13,6 +13,7 @@ mod rows;
 mod summaries;
 
 use fairpost::{Address, Timestamp};
+use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
@@ -117,17 +118,19 @@ impl Store {
              (SELECT id FROM mailings WHERE letter IS NOT NULL AND {owner_filter})"
         );
         let owner = owner.to_string().to_ascii_lowercase();
-        let update = sqlx::query(&update).bind(&owner).bind(UnsentReason::StoppedByProvider.name());
+        let update = sqlx::query(AssertSqlSafe(update.as_str()))
+            .bind(&owner)
+            .bind(UnsentReason::StoppedByProvider.name());
         let stopped_rows = self.database.execute(update).await?;
         self.database
-            .execute(sqlx::query(&hold_unsent_mails_sql(&owner_filter)).bind(&owner))
+            .execute(sqlx::query(AssertSqlSafe(hold_unsent_mails_sql(&owner_filter).as_str())).bind(&owner))
             .await
             .map(|_| stopped_rows)
     }
 
     pub(crate) async fn mailing(&self, id: &str) -> Result<Option<Mailing>> {
         let query = format!("{SELECT_MAILINGS} WHERE id = $1");
-        let row = self.database.fetch_optional(sqlx::query(&query).bind(id)).await?;
+        let row = self.database.fetch_optional(sqlx::query(AssertSqlSafe(query.as_str())).bind(id)).await?;
         row.map(|row| self.read_mailing(&row)).transpose()
     }
 
@@ -142,7 +145,10 @@ impl Store {
             "{SELECT_MAILINGS} WHERE {} = $1 AND (created, id) < ($2, $3) ORDER BY created DESC, id DESC LIMIT $4",
             owner_column(owner, "lower(sender)")
         );
-        let query = sqlx::query(&query).bind(owner.to_string().to_ascii_lowercase()).bind(created).bind(id);
+        let query = sqlx::query(AssertSqlSafe(query.as_str()))
+            .bind(owner.to_string().to_ascii_lowercase())
+            .bind(created)
+            .bind(id);
         let rows = self.database.fetch_all(query.bind(i64::from(limit))).await?;
         rows.iter().map(|row| self.read_mailing(row)).collect()
     }
@@ -194,7 +200,7 @@ async fn start(
          AND EXISTS (SELECT 1 FROM mailings WHERE id = $1 AND letter IS NOT NULL)",
         rows::sql_list(skipped_rows)
     );
-    sqlx::query(&requeue).bind(id).execute(&mut *connection).await?;
+    sqlx::query(AssertSqlSafe(requeue.as_str())).bind(id).execute(&mut *connection).await?;
     brake::release_holds(connection, id, skipped_rows, now).await?;
     // No row has this number, so its task only queues the first one.
     let first_task =

@@ -1,6 +1,7 @@
 //! A mailing's rows, and the changes of their states.
 
 use fairpost::Timestamp;
+use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
@@ -33,7 +34,8 @@ impl Store {
              FROM mailing_rows r LEFT JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 ORDER BY r.number"
         );
         let mut rows = Vec::new();
-        for stored_row in self.database.fetch_all(sqlx::query(&query).bind(id)).await? {
+        for stored_row in self.database.fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(id)).await?
+        {
             let mut row = read_progress(&stored_row)?;
             let mut pending = Vec::from_iter(stored_row.try_get::<Option<String>, _>("replaced")?);
             let mut replacements = Vec::new();
@@ -64,7 +66,12 @@ impl Store {
             let detail = detail.map(|detail| self.decrypt_json(&detail)).transpose()?;
             Ok((self.read_row(row)?, detail.unwrap_or_default()))
         };
-        self.database.fetch_all(sqlx::query(&query).bind(id)).await?.iter().map(read).collect()
+        self.database
+            .fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(id))
+            .await?
+            .iter()
+            .map(read)
+            .collect()
     }
 
     /// The first row from this number on that waits to be sent.
@@ -83,7 +90,11 @@ impl Store {
              WHERE mailing = $1 AND number >= $2 AND state = 'waiting' ORDER BY number LIMIT {max_rows}"
         );
         let mut group = Vec::new();
-        for row in self.database.fetch_all(sqlx::query(&query).bind(id).bind(i64::from(number))).await? {
+        for row in self
+            .database
+            .fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(id).bind(i64::from(number)))
+            .await?
+        {
             let has_failed = row.try_get::<Option<i64>, _>("failing_since")?.is_some();
             let is_member = if group.is_empty() { read_row_number(&row)? == number } else { !has_failed };
             if is_member {
@@ -109,7 +120,10 @@ impl Store {
              AND number IN ({})",
             sql_list(numbers)
         );
-        let update = sqlx::query(&update).bind(id).bind(reason.name()).bind(self.encrypt_json(&detail)?);
+        let update = sqlx::query(AssertSqlSafe(update.as_str()))
+            .bind(id)
+            .bind(reason.name())
+            .bind(self.encrypt_json(&detail)?);
         self.database.execute(update).await.map(drop)
     }
 
@@ -119,7 +133,7 @@ impl Store {
             "UPDATE mailing_rows SET downloaded = 1 WHERE mailing = $1 AND number IN ({})",
             sql_list(numbers)
         );
-        self.database.execute(sqlx::query(&update).bind(id)).await.map(drop)
+        self.database.execute(sqlx::query(AssertSqlSafe(update.as_str())).bind(id)).await.map(drop)
     }
 
     /// Returns the time of the row's first failure; `None` if it no longer waits.
@@ -222,7 +236,7 @@ pub(super) async fn insert(
         "INSERT INTO mailing_rows (mailing, number, recipient, content, state) VALUES {}",
         values.join(", ")
     );
-    let mut insert = sqlx::query(&insert).bind(id);
+    let mut insert = sqlx::query(AssertSqlSafe(insert.as_str())).bind(id);
     for (number, recipient, content) in rows {
         insert = insert.bind(*number).bind(recipient.as_str()).bind(content.as_slice());
     }

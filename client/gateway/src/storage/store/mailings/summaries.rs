@@ -1,6 +1,7 @@
 //! The state of a mailing's summaries, and of the one task that watches the mailing and sends them.
 
 use fairpost::Timestamp;
+use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Row as _};
 
 use crate::model::mailing::{Phase, RowProgress};
@@ -65,7 +66,11 @@ impl Store {
                         let mark = format!(
                             "UPDATE mailing_rows SET told = $2 WHERE mailing = $1 AND number IN ({numbers})"
                         );
-                        sqlx::query(&mark).bind(&id).bind(obstacle_count).execute(&mut *connection).await?;
+                        sqlx::query(AssertSqlSafe(mark.as_str()))
+                            .bind(&id)
+                            .bind(obstacle_count)
+                            .execute(&mut *connection)
+                            .await?;
                     }
                 }
                 Ok(())

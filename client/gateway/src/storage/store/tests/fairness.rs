@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use fairpost::now;
 use rand::rngs::StdRng;
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use sqlx::Executor as _;
 
 use crate::model::{Mail, Stage, Task, TaskOutcome};
@@ -25,7 +25,7 @@ async fn store_with_mails(provider: &Provider, database: &str) -> (Store, [Mail;
 }
 
 async fn sql(store: &Store, statement: &str) -> u64 {
-    store.database.pool().execute(statement).await.unwrap().rows_affected()
+    store.database.pool().execute(sqlx::AssertSqlSafe(statement)).await.unwrap().rows_affected()
 }
 
 /// Adds tasks that have long been due.
@@ -105,7 +105,7 @@ async fn random_floods_starve_no_lane() {
         let (mail, count) = (mails.choose(&mut random).unwrap(), *[1, 5, 100].choose(&mut random).unwrap());
         add_tasks(&store, kind, mail, count).await;
         lanes.entry(format!("{kind}:{}", mail.id)).or_insert((0, round)).0 += count;
-        let (limit, due) = (random.gen_range(8..=16), lanes.values().map(|lane| lane.0).sum::<u32>());
+        let (limit, due) = (random.random_range(8..=16), lanes.values().map(|lane| lane.0).sum::<u32>());
         let leased = lease(&store, limit).await;
         assert_eq!(leased.len() as u32, due.min(limit), "seed {seed}");
         for task in leased {

@@ -38,7 +38,8 @@ async fn predicates_agree_with_their_sql() {
                 (mail.may_invite(now), &Mail::may_invite_sql(&time)),
             ] {
                 let query = format!("SELECT 1 FROM mails WHERE {condition}");
-                let found = sqlx::query(&query).fetch_optional(&*pool).await.unwrap();
+                let found =
+                    sqlx::query(sqlx::AssertSqlSafe(query.as_str())).fetch_optional(&*pool).await.unwrap();
                 assert_eq!(found.is_some(), expected, "{condition}: {mail:?}");
             }
             invitable.extend(mail.may_invite(now).then_some((stage, flags)));
@@ -63,8 +64,10 @@ async fn task_names_agree_with_their_sql() {
             format!("{id}:{attempt}"),
         ),
     ] {
-        let found: Vec<String> =
-            sqlx::query_scalar(&query).fetch_all(&*gateway.store.database().pool()).await.unwrap();
+        let found: Vec<String> = sqlx::query_scalar(sqlx::AssertSqlSafe(query.as_str()))
+            .fetch_all(&*gateway.store.database().pool())
+            .await
+            .unwrap();
         assert_eq!(found, [expected], "{query}");
     }
 }

@@ -140,7 +140,10 @@ async fn a_stage_and_its_tasks_come_together(gateways: &Gateways) {
     gateways.add(id).await;
     let rename = async |from: &str, to: &str| {
         let statement = format!("ALTER TABLE tasks RENAME COLUMN {from} TO {to}");
-        sqlx::query(&statement).execute(&*gateways.one.database.pool()).await.unwrap();
+        sqlx::query(sqlx::AssertSqlSafe(statement.as_str()))
+            .execute(&*gateways.one.database.pool())
+            .await
+            .unwrap();
     };
     // With the column renamed, writing a stage works but adding a task fails.
     rename("tries", "attempts").await;

@@ -33,7 +33,7 @@ async fn a_missing_replica_multiplies_no_postgresql_sessions() {
     let replica = async |name: &str| {
         admin
             .pool()
-            .execute(format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'").as_str())
+            .execute(sqlx::AssertSqlSafe(format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'")))
             .await
             .unwrap();
         admin.pool().execute("SELECT pg_reload_conf()").await.unwrap();

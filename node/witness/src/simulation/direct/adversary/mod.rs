@@ -14,8 +14,8 @@ use fairpost_proto::merkle;
 use fairpost_proto::threshold_signing::{Message, combine};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use super::drivers::Event;
 use super::request;
@@ -103,16 +103,16 @@ impl Run<'_> {
     ) {
         let mut victims = self.honest();
         victims.shuffle(&mut self.random);
-        victims.truncate(victims.len() - usize::from(self.random.gen_bool(0.6)));
+        victims.truncate(victims.len() - usize::from(self.random.random_bool(0.6)));
         let head_start = *[0, 0, 1_500, 40_000].choose(&mut self.random).unwrap();
         let start_times = std::iter::once(self.clock).chain(std::iter::repeat(self.clock + head_start));
         let tactics = Tactics {
             victims: victims.into_iter().zip(start_times).collect(),
             probabilities: [[0.0, 0.5, 1.0], [0.0, 0.0, 0.2], [0.0, 0.5, 1.0], [0.0, 0.5, 1.0]]
                 .map(|choices| *choices.choose(&mut self.random).unwrap()),
-            inflates_rounds: self.random.r#gen(),
-            equivocates: self.random.gen_bool(0.7),
-            shares_evidence: self.random.r#gen(),
+            inflates_rounds: self.random.random(),
+            equivocates: self.random.random_bool(0.7),
+            shares_evidence: self.random.random(),
         };
         self.knowledge(exchange).tactics = tactics;
         self.record_progress(exchange, &MailProgress { evidence, ..MailProgress::default() });
@@ -145,19 +145,19 @@ impl Run<'_> {
         }
         let round = self.openable_round(exchange);
         if let Some(round) =
-            round.filter(|_| self.random.gen_bool(if round > last_round { open } else { open / 8.0 }))
+            round.filter(|_| self.random.random_bool(if round > last_round { open } else { open / 8.0 }))
         {
             self.propose(exchange, round, &self.honest(), None, equivocates);
         }
         let certificates = self.hidden_certificates(exchange);
         if let Some(certificate) = certificates.choose(&mut self.random)
-            && self.random.gen_bool(show_certificate)
+            && self.random.random_bool(show_certificate)
         {
-            let count = self.random.gen_range(0..=victims.len());
+            let count = self.random.random_range(0..=victims.len());
             self.show_certificate(certificate, &victims[..count]);
         }
         if let (Some(verdict), Some(victim)) = (self.token(&exchange), victims.first())
-            && self.random.gen_bool(show_token)
+            && self.random.random_bool(show_token)
         {
             self.show_token(exchange, verdict, *victim);
         }
@@ -320,7 +320,7 @@ impl Run<'_> {
         let (clock, any_time) = (self.any_time(), self.any_time());
         let receipt = *[None, last_moment, last_moment, Some(any_time)].choose(&mut self.random).unwrap();
         let mut certificates = self.hidden_certificates(exchange);
-        certificates.retain(|certificate| certificate.leaf().round < round && self.random.r#gen());
+        certificates.retain(|certificate| certificate.leaf().round < round && self.random.random());
         self.byzantine_statement(byzantine, exchange, round, |statement| {
             (statement.clock, statement.receipt, statement.certificate) =
                 (clock, receipt, certificates.pop());

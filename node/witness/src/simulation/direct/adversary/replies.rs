@@ -7,8 +7,8 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::threshold_signing::{Message, Token};
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
 
 use super::Effect;
 use crate::direct::rules;
@@ -25,11 +25,11 @@ impl Run<'_> {
         let (exchange, world) = (request.exchange, &self.inputs.world);
         self.record_progress(exchange, &request.progress);
         let [.., reply_probability] = self.knowledge(exchange).tactics.probabilities;
-        if !self.random.gen_bool(reply_probability) {
+        if !self.random.random_bool(reply_probability) {
             return None;
         }
         let statuses = [MemberStatus::Settled, MemberStatus::Erased, MemberStatus::EarlierEpoch];
-        let is_ready = self.random.gen_bool(0.97);
+        let is_ready = self.random.random_bool(0.97);
         let mut reply = AdvanceReply {
             status: if is_ready { MemberStatus::Ready } else { *statuses.choose(&mut self.random).unwrap() },
             receipt: ReceiptStatus::TooLate,
@@ -40,14 +40,14 @@ impl Run<'_> {
         };
         if let Some(mut command) = self.knowledge(exchange).evidence.clone().choose(&mut self.random).cloned()
         {
-            if self.random.r#gen() {
+            if self.random.random() {
                 command = ClientCommand { verdict: Verdict::Withdrawn, evidence: Some(vec![1]), ..command };
             }
             reply.progress.evidence.push(command);
         }
         if let Some(round) = self.knowledge(exchange).statements.keys().last().copied() {
             let rounds_ahead =
-                if self.random.gen_bool(0.02) { self.random.gen_range(1..u32::MAX) } else { 0 };
+                if self.random.random_bool(0.02) { self.random.random_range(1..u32::MAX) } else { 0 };
             let stated_round = VotingRound::new(round.get().saturating_add(rounds_ahead)).unwrap();
             let statement = self.false_statement(byzantine, exchange, stated_round);
             self.direct
@@ -67,7 +67,7 @@ impl Run<'_> {
             reply.share = Some((certificate.leaf().verdict, world.shares[byzantine].sign(&message)));
             self.direct.report.count(Effect::InvalidShareSent, true);
         }
-        match self.random.gen_range(0..20) {
+        match self.random.random_range(0..20) {
             0 => reply.progress.token = Some((Verdict::Withdrawn, [1; Token::SIZE])),
             1 => {
                 reply.progress.votes = vec![Signed::sign(

@@ -3,7 +3,7 @@
 //! Three recoveries are known to be unsafe, and are never drawn: beside an old quorum that is unreachable or ignored,
 //! after future-dated verdicts that are in no backup, and with every clock slow, including the operator's.
 
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::super::plan::pick;
@@ -110,27 +110,27 @@ pub(super) fn draw(seed: u64) -> Vec<Step> {
     let random = &mut ChaCha8Rng::seed_from_u64(seed);
     let mut steps = Vec::new();
     // Independent steps would seldom add up to a dangerous state, so episodes come first and are then disturbed.
-    for _ in 0..random.gen_range(1..=2) {
-        steps.extend(if random.r#gen() { disputed_change(random) } else { clock_jump(random) });
+    for _ in 0..random.random_range(1..=2) {
+        steps.extend(if random.random() { disputed_change(random) } else { clock_jump(random) });
     }
-    for _ in 0..random.gen_range(0..4) {
-        steps.insert(random.gen_range(0..=steps.len()), disturbance(random));
+    for _ in 0..random.random_range(0..4) {
+        steps.insert(random.random_range(0..=steps.len()), disturbance(random));
     }
-    if random.gen_ratio(1, 4) {
+    if random.random_ratio(1, 4) {
         let still_running = pick(random, &SUBSETS);
         let wrong_clocks = (subset_or_all(random), pick(random, &[0, -600, -8 * HOUR, 300, 8 * HOUR]));
-        steps.push(Step::Recover(Recovery { still_running, wrong_clocks, is_unattended: random.r#gen() }));
+        steps.push(Step::Recover(Recovery { still_running, wrong_clocks, is_unattended: random.random() }));
     }
     steps
 }
 
 fn disputed_change(random: &mut ChaCha8Rng) -> Vec<Step> {
     let mut steps = vec![proposal(random)];
-    if random.r#gen() {
+    if random.random() {
         steps.push(Step::Apply { reach: ALL, mishap: Some(mishap(random)) });
     }
     steps.extend([Step::Cancel { reach: pick(random, &SUBSETS) }, apply(random)]);
-    for _ in 0..random.gen_range(0..3) {
+    for _ in 0..random.random_range(0..3) {
         steps.push(command(random));
     }
     steps
@@ -138,25 +138,25 @@ fn disputed_change(random: &mut ChaCha8Rng) -> Vec<Step> {
 
 fn clock_jump(random: &mut ChaCha8Rng) -> Vec<Step> {
     let mut steps = vec![Step::Jump(offset(random))];
-    for _ in 0..random.gen_range(1..=2) {
+    for _ in 0..random.random_range(1..=2) {
         steps
             .push(pick(random, &[Step::TryDeliver, Step::TryDeliver, Step::OpenPending, Step::QueryPending]));
     }
-    if random.gen_ratio(1, 5) {
+    if random.random_ratio(1, 5) {
         steps.extend([proposal(random), apply(random)]);
     }
     steps.push(Step::Jump(0));
-    if random.r#gen() {
+    if random.random() {
         steps.extend([Step::Kill(ALL), Step::Launch]);
     }
-    if random.gen_ratio(2, 3) {
+    if random.random_ratio(2, 3) {
         steps.extend([proposal(random), apply(random)]);
     }
     steps
 }
 
 fn disturbance(random: &mut ChaCha8Rng) -> Step {
-    match random.gen_range(0..8) {
+    match random.random_range(0..8) {
         0 => Step::Kill(pick(random, &SUBSETS)),
         1 => Step::JumpOn(subset_or_all(random), offset(random)),
         // A change expires after a week.
@@ -167,7 +167,7 @@ fn disturbance(random: &mut ChaCha8Rng) -> Step {
 }
 
 fn command(random: &mut ChaCha8Rng) -> Step {
-    match random.gen_range(0..7) {
+    match random.random_range(0..7) {
         0 => proposal(random),
         1 => Step::TakeOtherChange,
         2 => Step::Reinstate { reach: subset_or_all(random) },
@@ -177,22 +177,26 @@ fn command(random: &mut ChaCha8Rng) -> Step {
 }
 
 fn proposal(random: &mut ChaCha8Rng) -> Step {
-    Step::Propose(if random.gen_ratio(1, 4) { Change::Replace(pick(random, ALL)) } else { Change::Refresh })
+    Step::Propose(if random.random_ratio(1, 4) {
+        Change::Replace(pick(random, ALL))
+    } else {
+        Change::Refresh
+    })
 }
 
 fn apply(random: &mut ChaCha8Rng) -> Step {
-    Step::Apply { reach: subset_or_all(random), mishap: random.gen_ratio(1, 3).then(|| mishap(random)) }
+    Step::Apply { reach: subset_or_all(random), mishap: random.random_ratio(1, 3).then(|| mishap(random)) }
 }
 
 fn mishap(random: &mut ChaCha8Rng) -> (Moment, Mishap) {
-    let early = Moment::AfterMillis(random.gen_range(20..1500));
+    let early = Moment::AfterMillis(random.random_range(20..1500));
     let moment = pick(random, &[early, Moment::SharesMade, Moment::FirstSignature, Moment::FirstSignature]);
     let cancel = Mishap::Cancel(pick(random, &SUBSETS));
     (moment, pick(random, &[Mishap::Interrupt, Mishap::PowerCut, cancel]))
 }
 
 fn subset_or_all(random: &mut ChaCha8Rng) -> Servers {
-    if random.gen_ratio(2, 5) { pick(random, &SUBSETS) } else { ALL }
+    if random.random_ratio(2, 5) { pick(random, &SUBSETS) } else { ALL }
 }
 
 fn offset(random: &mut ChaCha8Rng) -> i64 {

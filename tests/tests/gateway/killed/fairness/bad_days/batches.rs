@@ -1,7 +1,7 @@
 //! Batches that use up a daily limit together, and are then repeated with their keys.
 
 use futures::future::join_all;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 
 use super::{CONTENT, Letter, SENDER, Scenario};
@@ -33,7 +33,7 @@ impl Scenario {
         self.run.provider.reload(NO_LIMIT, DAILY_LIMIT_SETTING, 0).await;
         let batches: [Batch; 2] = [(); 2].map(|()| [(); BATCH_SIZE].map(|()| self.new_recipient(false)));
         let first_responses = join_all(batches.iter().map(|batch| self.send_batch(batch))).await;
-        if self.run.random.gen_bool(0.3) {
+        if self.run.random.random_bool(0.3) {
             self.restart(0).await;
         }
         let mut refusals = Vec::new();

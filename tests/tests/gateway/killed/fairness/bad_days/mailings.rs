@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost::Span;
 use fairpost_tests::eventually;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::super::mailing::{Clerk, attribute};
 use super::{Letter, Party, SENDER, Scenario};
@@ -87,7 +87,7 @@ impl Scenario {
 
     /// The relay defers the first rows, and is slow with the others.
     pub(super) async fn stop_mailing(&mut self, is_resumed: bool) {
-        let deferred = self.run.random.gen_range(0..8);
+        let deferred = self.run.random.random_range(0..8);
         let rows: Vec<_> = (0..ROWS).map(|row| self.new_recipient(row < deferred)).collect();
         let clerk = Clerk::sign_in(&self.run, &self.portal, SENDER).await;
         let delay = std::mem::replace(&mut self.run.provider.relay.state().delay, Duration::from_secs(4));
@@ -110,7 +110,7 @@ impl Scenario {
             sent_in_all <= sent_before_stop + MAX_IN_FLIGHT && self.invitation_count(&rows[..deferred]) == 0,
             "{sent_before_stop} invitations were sent before the stop, and {sent_in_all} in all"
         );
-        if self.run.random.gen_bool(0.5) {
+        if self.run.random.random_bool(0.5) {
             self.restart(0).await;
         }
         let resume = format!("{url}/resume{}", attribute(&clerk.load(&url, "", &[]).await.1, "/resume"));

@@ -1,6 +1,6 @@
 //! Backups, restores, and the runbook for a theft.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{Party, REPLACE_ALL, SENDER, Scenario};
 
@@ -42,7 +42,10 @@ impl Scenario {
         self.record
             .commands
             .push((self.now(), if uses_own_command { "restore" } else { "after-restore" }.to_owned()));
-        self.run.provider.restore(uses_own_command, self.run.random.gen_bool(0.5).then_some(failed_at)).await;
+        self.run
+            .provider
+            .restore(uses_own_command, self.run.random.random_bool(0.5).then_some(failed_at))
+            .await;
         self.record.lost_periods.push(backup_at..failed_at);
         self.record.letters[letters_in_backup..].iter_mut().for_each(|letter| letter.is_lost = true);
         // Repeat the commands that the restore has undone, as the manual says.

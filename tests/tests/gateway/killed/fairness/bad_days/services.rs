@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fairpost_fixtures::clamd::{Clamd, MARKER};
 use fairpost_tests::eventually;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 
 use super::{CONTENT, LEAVING_SENDER, SENDER, Scenario};
@@ -44,7 +44,7 @@ impl Scenario {
     /// A process that outlives the reload can block its port, so each earlier connection has to end.
     pub(super) async fn reload_postfix(&mut self) {
         let before = self.submit(SENDER, 3, false).await;
-        if self.run.random.gen_bool(0.5) {
+        if self.run.random.random_bool(0.5) {
             self.release_invitation(before).await;
         }
         let old_connections = std::mem::take(&mut self.run.provider.relay.state().generation);
@@ -82,7 +82,7 @@ impl Scenario {
         self.restart(0).await;
         assert_eq!(self.submission_status(MARKER).await, 422);
         let (answered, open) = (self.choose_letter(false, None).await, self.submit(SENDER, 3, false).await);
-        if self.run.random.gen_bool(0.5) {
+        if self.run.random.random_bool(0.5) {
             clamd.freeze(true)
         } else {
             clamd.kill()

@@ -129,5 +129,5 @@ async fn run_watcher(portal: &PortalGateway, path: &str, to: &str, minutes: u64)
 async fn attachments(gateway: &Gateway, mail: &Mail) -> Vec<String> {
     let opening = stored_file(gateway, &mail.opening_file()).await.unwrap();
     let letter = MessageParser::new().parse(&opening[fairpost::content_proof::HEADER_BYTES..]).unwrap();
-    letter.attachments().map(|file| String::from_utf8_lossy(file.contents()).replace("%PDF-", "")).collect()
+    letter.attachments().map(|file| String::from_utf8_lossy(&file.decoded()).replace("%PDF-", "")).collect()
 }

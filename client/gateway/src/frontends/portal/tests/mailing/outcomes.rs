@@ -15,7 +15,7 @@ async fn summaries_replace_the_notifications() {
     let store = &portal.gateway.store;
     let path = start(&anna, &[BEN, "ida@example.net"], &[]).await;
     portal.await_mail(ANNA, "Mailing sent: New rent").await;
-    assert_eq!(portal.accept(BEN).await.1.attachment(0).unwrap().contents(), b"%PDF-Rent 1");
+    assert_eq!(portal.accept(BEN).await.1.attachments().next().unwrap().decoded()[..], *b"%PDF-Rent 1");
     let mails = send(&portal.gateway, &path, []).await;
     assert_eq!(mails[1].options.recipient_name, "Ida Berg");
     store.add_report(&mails[1].id, &DeliveryReport::Delayed("451 later".to_owned()), None).await.unwrap();
@@ -95,7 +95,7 @@ async fn without_kept_openings_each_mail_notifies() {
     portal.set_stage(&mail, Stage::Sent).await;
     assert_eq!(run_watcher(&portal, &path, ANNA, 0).await, "");
     portal.start_queue();
-    assert!(portal.await_mail(ANNA, "Sent: New rent").await.attachment(0).is_some());
+    assert!(portal.await_mail(ANNA, "Sent: New rent").await.attachments().next().is_some());
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::Poll;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::super::fixture::{ANNA, BEN, PortalGateway};
 use super::{attachments, id, prepare, press_send, resume, run_row};
@@ -36,9 +36,9 @@ async fn check_exactly_once(mut portal: PortalGateway) {
     for _ in 0..ROWS {
         // As if the relay had deferred them, so that the next row need not wait.
         second.store.execute_sql("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'").await;
-        let row = random.gen_range(1..=ROWS);
-        let [first_polls, second_polls, delay] = [150, 150, 12].map(|max| random.gen_range(1..max));
-        let stops = random.gen_bool(0.4);
+        let row = random.random_range(1..=ROWS);
+        let [first_polls, second_polls, delay] = [150, 150, 12].map(|max| random.random_range(1..max));
+        let stops = random.random_bool(0.4);
         let click = async {
             stops.then_some(())?;
             for _ in 0..delay {

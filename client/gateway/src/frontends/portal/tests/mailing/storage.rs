@@ -13,7 +13,8 @@ use crate::testing::{files_containing, postgres};
 /// The numbers of mailings, of their rows, and of their files.
 async fn stored_counts(portal: &PortalGateway) -> [usize; 3] {
     let pool = portal.gateway.store.database().pool();
-    let count = async |query: &str| sqlx::query(query).fetch_all(&*pool).await.unwrap().len();
+    let count =
+        async |query: &str| sqlx::query(sqlx::AssertSqlSafe(query)).fetch_all(&*pool).await.unwrap().len();
     [
         count("SELECT id FROM mailings").await,
         count("SELECT number FROM mailing_rows").await,
