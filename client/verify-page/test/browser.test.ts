@@ -109,7 +109,6 @@ function ofVector(name: string): given.Files {
   return { trust: VECTOR_TRUST, evidence: one.bytes("proof"), mail: one.optional("mail") };
 }
 
-// A suite, since Node 18 runs a top-level hook only once nothing is open any more.
 describe("in Chromium", () => {
   after(() => browser.close());
 

@@ -1,7 +1,7 @@
 // Fixtures, and the page's verifier called as the worker calls it.
 
 import assert from "node:assert/strict";
-import { createHash, webcrypto } from "node:crypto";
+import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
@@ -9,9 +9,6 @@ import { findContent } from "../src/files/find.ts";
 import { readFiles } from "../src/files/read.ts";
 import { judge } from "../src/judge.ts";
 import type { Finding, Letter, Problem, Slot } from "../src/report.ts";
-
-// Node 18 has no global Web Crypto.
-if (!("crypto" in globalThis)) Object.assign(globalThis, { crypto: webcrypto });
 
 export const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 export const PEOPLE = "tests/released/2a01ecd/people";

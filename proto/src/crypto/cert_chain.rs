@@ -54,7 +54,6 @@ mod constraints;
 mod crl;
 mod der;
 mod der_length_check;
-mod der_set_sorting;
 mod error;
 mod fields;
 mod key;

@@ -83,7 +83,7 @@ impl<R: Read> TransferDecoder<R> {
                 if self.encoding == Encoding::Uuencode {
                     uudecode(&chunk)
                 } else {
-                    mail_parser::Encoding::QuotedPrintable.decode(&chunk).into_owned()
+                    mail_parser::Encoding::QuotedPrintable.decode(&normalize_lines(&chunk)).into_owned()
                 }
             }
         };
@@ -164,6 +164,26 @@ impl DecodingIndex {
     }
 }
 
+/// Settles what quoted-printable decoders disagree on, as verify.html and the hashes in issued certificates require: a
+/// bare LF after a CRLF is a CRLF too, and blanks at the end of the part are content.
+fn normalize_lines(chunk: &[u8]) -> Vec<u8> {
+    let (mut lines, mut line_end) = (Vec::with_capacity(chunk.len() + 2), "\n");
+    for line in chunk.split_inclusive(|byte| *byte == b'\n') {
+        if line.contains(&b'\r') {
+            line_end = "\r\n";
+        }
+        let trimmed = line.trim_ascii_end();
+        let (text, end) = match line.last() {
+            Some(b'\n') => (trimmed, line_end),
+            _ if trimmed.ends_with(b"=") => (trimmed, "\n"),
+            _ => (line, "=\n"),
+        };
+        text.split(|byte| *byte == b'\r').for_each(|piece| lines.extend_from_slice(piece));
+        lines.extend_from_slice(end.as_bytes());
+    }
+    lines
+}
+
 /// Decodes whole lines. `begin` and `end` lines are skipped because their first letter is not a valid length.
 fn uudecode(chunk: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(chunk.len());
@@ -209,6 +229,23 @@ mod tests {
                 == "Grüße an alle\r\n".repeat(10_000).as_bytes()
         );
         assert_eq!(decoded(b"100 =% sure\n=41\n", Encoding::QuotedPrintable), b"100 =% sure\nA\n");
+    }
+
+    /// The results are those of 0.8.0 and of verify.html.
+    #[test]
+    fn irregular_quoted_printable_keeps_its_hash() {
+        for (encoded, expected) in [
+            ("a\r\nb ", "a\r\nb "),
+            ("a\r\nb\nc\r\n", "a\r\nb\r\nc\r\n"),
+            ("a \x0c\nb\n", "a\nb\n"),
+            ("a\rb =\r\nc= ", "ab c"),
+        ] {
+            assert_eq!(
+                decoded(encoded.as_bytes(), Encoding::QuotedPrintable),
+                expected.as_bytes(),
+                "{encoded:?}"
+            );
+        }
     }
 
     #[test]

@@ -39,7 +39,8 @@ fn second_statements_are_found() {
 
 #[test]
 fn signatures_before_the_disk_are_found() {
-    assert_detected(DisabledSafetyRule::Sync, false, true, "used a number twice");
+    // A member that forgets what it has signed reuses a number or signs a second log, whichever comes first.
+    assert_detected(DisabledSafetyRule::Sync, false, true, "an honest member");
 }
 
 #[test]

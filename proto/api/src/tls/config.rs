@@ -7,7 +7,9 @@ use fairpost_proto::cert_chain;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::kx_group;
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, SupportedKxGroup, ring, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::version::{TLS12, TLS13};
@@ -89,7 +91,7 @@ fn client_config_with_versions(
     // `FirstContact` accepts any server, so it must not get the shared provider, by which `is_pinned` recognizes a
     // configuration.
     let provider =
-        if matches!(pin, ExpectedPeer::FirstContact) { Arc::new(new_provider()) } else { provider() };
+        if matches!(pin, ExpectedPeer::FirstContact) { Arc::new(cluster_provider()) } else { provider() };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)?
         .dangerous()
@@ -112,23 +114,28 @@ pub(super) fn is_pinned(config: &ClientConfig) -> bool {
 /// The crypto provider for all TLS here. It is explicit, because other code may set the process-wide default.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
-    Arc::clone(PROVIDER.get_or_init(|| Arc::new(new_provider())))
+    Arc::clone(PROVIDER.get_or_init(|| Arc::new(cluster_provider())))
+}
+
+/// Without P-384: a rustls server chooses it in any order, although it is slower, and costs a client that has sent an
+/// X25519 share a round trip.
+fn cluster_provider() -> CryptoProvider {
+    ring_provider(vec![kx_group::X25519, kx_group::SECP256R1])
 }
 
 #[expect(
     deprecated,
     reason = "the provider with post-quantum key exchange, aws-lc, is another large C build"
 )]
-fn new_provider() -> CryptoProvider {
-    // rustls prefers P-384, which is slower, and costs a round trip with a client that has sent an X25519 share.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+fn ring_provider(kx_groups: Vec<&'static dyn SupportedKxGroup>) -> CryptoProvider {
     CryptoProvider { kx_groups, ..ring::default_provider() }
 }
 
 /// The configuration for servers outside a cluster, whose certificates lead to one of `roots`.
 #[expect(clippy::expect_used, reason = "ring has cipher suites for the default versions")]
 pub fn web_pki_client_config(roots: impl Into<Arc<RootCertStore>>) -> ClientConfig {
-    ClientConfig::builder_with_provider(Arc::new(new_provider()))
+    let provider = ring_provider(vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1]);
+    ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .expect("a usable provider")
         .with_root_certificates(roots)

@@ -186,13 +186,15 @@ async fn a_client_reaches_the_identity_that_it_pinned() {
 #[tokio::test]
 async fn a_server_accepts_the_key_share_of_released_clients() {
     let config = client_config(pin(MEMBER), None).unwrap();
-    let first_group = config.crypto_provider().kx_groups.first().unwrap().name();
-    assert_eq!(first_group, NamedGroup::X25519, "see the note on rustls in Cargo.toml");
+    assert_eq!(config.crypto_provider().kx_groups.first().unwrap().name(), NamedGroup::X25519);
+    // Released clients also offer P-384.
+    let server = server_config(&credentials(MEMBER)).unwrap();
+    assert!(server.crypto_provider().kx_groups.iter().all(|group| group.name() != NamedGroup::secp384r1));
 
     let (client_stream, server_stream) = tokio::io::duplex(1 << 16);
     let (client, _server) = tokio::try_join!(
         TlsConnector::from(config).connect(ServerName::try_from("node-1").unwrap(), client_stream),
-        TlsAcceptor::from(server_config(&credentials(MEMBER)).unwrap()).accept(server_stream),
+        TlsAcceptor::from(server).accept(server_stream),
     )
     .unwrap();
     assert_eq!(client.get_ref().1.handshake_kind(), Some(HandshakeKind::Full), "no HelloRetryRequest");

@@ -7,7 +7,7 @@
 const MAX_DEPTH: usize = 24;
 
 /// The tag bit that marks a constructed value, whose content consists of further values.
-pub(super) const CONSTRUCTED: u8 = 0x20;
+const CONSTRUCTED: u8 = 0x20;
 
 /// What is wrong with a length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +45,7 @@ pub(super) fn check(der: &[u8], start: usize, depth: usize) -> Result<(), Error>
 }
 
 /// The length of the value that begins here, and that of its tag and length together (X.690 §8.1.2, §8.1.3).
-pub(super) fn parse_header(bytes: &[u8]) -> Option<(u64, usize)> {
+fn parse_header(bytes: &[u8]) -> Option<(u64, usize)> {
     let (first, mut rest) = bytes.split_first()?;
     let mut header_length = 1;
     if first & 0x1f == 0x1f {

@@ -7,13 +7,13 @@ use x509_cert::name::Name;
 use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
-use super::{der_length_check, der_set_sorting};
+use super::der_length_check;
 use crate::encoding::escaped_excerpt;
 
 /// Formats a name as text (RFC 4514), truncated if it is long.
 pub(super) fn text(name: &[u8]) -> String {
     if der_length_check::check(name, 0, 0).is_ok()
-        && let Ok(name) = Name::from_der(&der_set_sorting::sort(name))
+        && let Ok(name) = Name::from_der(name)
     {
         return escaped_excerpt::display(&name);
     }

@@ -146,7 +146,8 @@ impl MailHeader {
         mail.read_to_end(&mut bytes)?;
         let Some(parsed) = MessageParser::new().parse(&bytes) else { return Ok(true) };
         let has_words = parsed.text_bodies().any(|text| !is_empty(&text));
-        let has_images = parsed.html_bodies().any(|html| html.contains("<img"));
+        let has_images = parsed.html_bodies().any(|html| html.contains("<img"))
+            || parsed.text_body().any(|part| !part.is_text());
         Ok(!has_words && !has_images && parsed.attachments().len() == 0)
     }
 }
@@ -154,6 +155,13 @@ impl MailHeader {
 /// Parses the output of [`MailHeader::bytes`].
 pub(crate) fn parse(bytes: &[u8]) -> Option<Message<'_>> {
     MessageParser::new().parse_headers(bytes)
+}
+
+/// The addresses in From. A mailbox that is too damaged to have an address or a name counts as an empty address,
+/// because a mail program may still show it.
+pub(crate) fn authors<'m>(parsed: &'m Message<'_>) -> Vec<&'m str> {
+    let mailboxes = parsed.from().into_iter().flat_map(|from| from.mailboxes());
+    mailboxes.filter_map(|mailbox| mailbox.address().or(mailbox.name().is_none().then_some(""))).collect()
 }
 
 /// Whether the text has only whitespace and byte order marks.
@@ -223,6 +231,22 @@ mod tests {
         assert!(is_blank("From: a@example.org\r\nSubject: \r\n\r\n \r\n\r\n"));
         assert!(is_blank(html));
         assert!(!is_blank(&html.replace("<br>", "<img src=cid:signature>")));
+        assert!(!is_blank("Content-Type: image/png\r\nContent-Disposition: inline\r\n\r\nPNG"));
+    }
+
+    #[test]
+    fn a_damaged_mailbox_counts_as_an_author() {
+        for (from, expected) in [
+            ("anna@example.org, Boss <boss@example.org\x7f>", &["anna@example.org", ""][..]),
+            ("Müller, Anna <anna@example.org>", &["anna@example.org"]),
+            ("anna@example.org,", &["anna@example.org"]),
+        ] {
+            assert_eq!(
+                authors(&parse(format!("From: {from}\r\n\r\n").as_bytes()).unwrap()),
+                expected,
+                "{from}"
+            );
+        }
     }
 
     #[test]

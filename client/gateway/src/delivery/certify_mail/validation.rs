@@ -156,8 +156,7 @@ fn is_only_addressee(parsed: &Message<'_>, recipient: &Address) -> bool {
 
 /// Checks that the From field names the authenticated sender, and nobody else.
 fn check_from(header: &MailHeader, parsed: &Message<'_>, login: &Address) -> Result<(), SubmissionRejection> {
-    let from = parsed.from().into_iter().flat_map(|from| from.mailboxes());
-    let from: Vec<&str> = from.filter_map(|mailbox| mailbox.address()).collect();
+    let from = mail_header::authors(parsed);
     let is_login = |mailbox: &&str| {
         address::read(mailbox).is_ok_and(|mailbox| mailbox.as_str().eq_ignore_ascii_case(login.as_str()))
     };

@@ -10,6 +10,7 @@ use mail_parser::MessageParser;
 
 use super::error_response::{Code, Problem};
 use super::idempotency::StoredRandomSeedAndTime;
+use crate::delivery::certify_mail::mail_header;
 use crate::model::domain;
 use crate::storage::files::SpooledBuffer;
 
@@ -28,10 +29,7 @@ pub(super) fn read(
                   and the content.";
     let unreadable = || Problem::new(Code::InvalidRequest, format!("This is not a mail. {advice}"));
     let message = MessageParser::new().parse_headers(&header_bytes).ok_or_else(unreadable)?;
-    let senders: Vec<&str> = match message.from() {
-        Some(from) => from.mailboxes().filter_map(|from| from.address()).collect(),
-        None => Vec::new(),
-    };
+    let senders = mail_header::authors(&message);
     let [sender] = senders.as_slice() else {
         let detail = format!(
             "The mail's header names {} senders in From, and must name exactly one. {advice}",

@@ -75,7 +75,11 @@ impl PostgresUrl {
 
     /// Where the connection goes. With `hostaddr`, the host is only the name that the certificate must have.
     fn destination(&self) -> Option<&String> {
-        self.tls.get("hostaddr").or_else(|| self.tls.get("host"))
+        // sqlx ignores a PGHOSTADDR that is not an address.
+        self.tls
+            .get("hostaddr")
+            .filter(|address| address.parse::<IpAddr>().is_ok())
+            .or_else(|| self.tls.get("host"))
     }
 
     fn is_socket(&self) -> bool {
@@ -93,8 +97,7 @@ impl PostgresUrl {
     pub(crate) fn warnings(&self) -> Vec<(String, &'static str)> {
         let mode = self.ssl_mode();
         let problem = match mode.as_str() {
-            "verify-full" => None,
-            "verify-ca" => Some("is not supported, and checks the host name too"),
+            "verify-full" | "verify-ca" => None,
             _ if self.tls.contains_key("sslrootcert") => {
                 Some("ignores sslrootcert, so the server is not authenticated")
             }
@@ -157,7 +160,7 @@ mod tests {
             ("localhost/g?hostaddr=192.0.2.1&sslmode=prefer", &["does not authenticate"]),
             ("db.example.org/g?sslmode=disable", &[]),
             ("localhost/g?sslmode=require&sslrootcert=ca.crt", &["ignores sslrootcert"]),
-            ("localhost/g?ssl-mode=verify-ca", &["not supported"]),
+            ("localhost/g?ssl-mode=verify-ca", &[]),
             ("db.example.org/g?sslmod=verify-full", &["\"sslmod\""]),
             ("localhost/g?channel_binding=require&passwd=secret", &["channel_binding", "passwd"]),
         ] {
@@ -176,6 +179,7 @@ mod tests {
             ("db.example.org/g?sslmode=require", "VerifyFull"),
             ("db.example.org/g?sslmode=disable&ssl-mode=REQUIRE#x", "VerifyFull"),
             ("db.example.org/g?sslmod=disable", "VerifyFull"),
+            ("db.example.org/g?sslmode=verify-ca", "VerifyFull"),
             ("[2001:db8::1]/g", "VerifyFull"),
             ("localhost/g?hostaddr=192.0.2.1", "VerifyFull"),
             ("db.example.org/g?hostaddr=192.0.2.1&host=localhost", "VerifyFull"),
@@ -189,6 +193,11 @@ mod tests {
             let options: sqlx::postgres::PgConnectOptions = parsed.as_str().parse().unwrap();
             assert_eq!(format!("{:?}", options.get_ssl_mode()), expected, "{url}");
         }
+    }
+
+    #[test]
+    fn a_name_in_hostaddr_makes_no_server_local() {
+        assert!(!PostgresUrl::parse("postgres://db.example.org/g?hostaddr=localhost").unwrap().is_local());
     }
 
     #[tokio::test]

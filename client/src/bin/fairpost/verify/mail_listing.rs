@@ -67,8 +67,15 @@ impl MailListing {
 /// Quoted and escaped, so that the sender's text can't imitate this output. Unlike `{:?}`, it leaves an accent that
 /// follows its letter, as in the file names of macOS.
 pub(super) fn quote(text: &str) -> String {
-    let parts: Vec<_> = text.split('\'').map(|part| part.escape_debug().to_string()).collect();
-    format!("\"{}\"", parts.join("'"))
+    let mut quoted = String::from('"');
+    for (index, char) in text.char_indices() {
+        if char == '\'' || index > 0 && unicode_normalization::char::is_combining_mark(char) {
+            quoted.push(char);
+        } else {
+            quoted.extend(char.escape_debug());
+        }
+    }
+    quoted + "\""
 }
 
 #[cfg(test)]

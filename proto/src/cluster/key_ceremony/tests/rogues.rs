@@ -345,7 +345,8 @@ fn a_second_dealing_proves_equivocation() {
 #[test]
 fn a_row_that_does_not_fit_names_its_dealer() {
     let mut blamed = 0;
-    for seed in 0..6 {
+    // Only about one schedule in eight reaches the wrong reveal.
+    for seed in 0..40 {
         let harness = run_ceremony(4, 1, &Rogue::Inconsistent(Victims::One, Reveal::Wrong), seed);
         assert!(harness.check_outcome());
         for misdeed in harness.ceremony.progress().misdeeds {
