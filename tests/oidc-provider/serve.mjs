@@ -22,6 +22,8 @@ const provider = new Provider(issuer, {
     devInteractions: { enabled: false },
     jwtUserinfo: { enabled: true },
   },
+  // By default the provider calls no loopback address, and the gateway under test awaits its logout on one.
+  fetch: (url, options) => fetch(url, { ...options, dispatcher: undefined }),
   findAccount: (_, sub) => accounts[sub] && { accountId: sub, claims: () => ({ ...accounts[sub], sub }) },
   async loadExistingGrant({ oidc }) {
     const grant = new provider.Grant({ clientId: oidc.client.clientId, accountId: oidc.session.accountId });

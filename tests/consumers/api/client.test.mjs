@@ -91,7 +91,12 @@ test("the other downloads verify", async () => {
   await until(async () => (await mails.getMail({ id })).posted);
   const files = [await download("Proof", id), "--mail", await download("SealedMail", id)];
   assert.equal(verify(...files).finding.verdict, "released");
-  assert.equal(verify(await download("CertificateWithoutContent", id)).finding.verdict, "released");
+  const withoutContent = await download("CertificateWithoutContent", id);
+  // Exit code 5: the proof is valid, but there is no content to check.
+  assert.throws(
+    () => verify(withoutContent),
+    ({ status, stdout }) => status === 5 && JSON.parse(stdout).finding.verdict === "released",
+  );
   for (const name of ["Posting", "PostingCertificate"]) assert.equal(verify(await download(name, id)).claim, "posting");
 });
 
