@@ -129,7 +129,6 @@ fn parse_sample(line: &str) -> (&str, Vec<(&str, &str)>) {
 /// Asserts that `scraped` has exactly the documented metrics and labels. `members` are the member names that may appear
 /// as label values.
 pub(super) fn check(scraped: &str, members: &[&str]) {
-    let (_, scraped) = scraped.split_once("\r\n\r\n").unwrap();
     let output = promtool(&["check", "metrics"], scraped);
     assert!(output.status.success(), "{output:?}");
     assert!(output.stdout.is_empty() && output.stderr.is_empty(), "promtool has complaints: {output:?}");
