@@ -142,6 +142,7 @@ test("warns of syntax that recipients read differently", () => {
     [attached("filename=a; filename*=utf-8''a"), attached("filename*=utf-8''a; filename*0*=utf-8''b")],
     [quotedPrintable(attached("filename=a", "=39")), quotedPrintable(attached("filename=a", "=39=ZZ"))],
     [quotedPrintable("\r\n9=20\r\n00"), quotedPrintable("\r\n9=\r00")],
+    [quotedPrintable("\r\n9\n00\n"), quotedPrintable("\r\n9\n00\r\n")],
     [uuencode("#8 )C"), uuencode("#8\t)C")],
     [uuencode("#8`)C"), uuencode("#8\r)C")],
     [uuencode("#86)C"), uuencode("#8\x80)C")],
@@ -177,6 +178,22 @@ test("drops the padding of quoted-printable lines", () => {
   const mail = part(type, "9\t \r\n0=20\r\n0 =\r\nEUR");
   assert.deepEqual(outlines(mail), ["(file) 9\n00 EUR"]);
   assert.equal(Buffer.from(read(mail).attachments[0]?.content ?? []).toString(), "9\r\n0 \r\n0 EUR");
+});
+
+// The cases of `irregular_quoted_printable_keeps_its_hash` in client/mime, and a soft line break before the delimiter.
+test("decodes a quoted-printable file to the bytes that its certificate lists", () => {
+  const type = "application/octet-stream; name=a\r\nContent-Transfer-Encoding: quoted-printable";
+  for (const [encoded, expected] of [
+    ["a\r\nb ", "a\r\nb "],
+    ["a\r\nb\nc\r\n", "a\r\nb\r\nc\r\n"],
+    ["a \f\nb\n", "a\nb\n"],
+    ["a\rb =\r\nc= ", "ab c"],
+    ["a\r\nb=", "a\r\nb"],
+    ["a=3D", "a="],
+  ] as const) {
+    const [attachment] = read(nested("mixed", part(type, encoded))).attachments;
+    assert.equal(Buffer.from(attachment?.content ?? []).toString(), expected, JSON.stringify(encoded));
+  }
 });
 
 test("names an unknown encoding, and uuencode that claims too much", () => {

@@ -291,9 +291,12 @@ function omissionOf(mediaType: string, name: string, content: Bytes): Omission {
 const hasBoundary = (content: string, boundaries: string[]): boolean =>
   boundaries.some((boundary) => content.includes(`--${boundary.slice(0, MAX_BOUNDARY)}`));
 
-/** Decoders differ on invalid escapes, and some drop the last bytes of base64 that lacks its padding. */
+/** Decoders differ on invalid escapes and mixed line ends, and some drop the last bytes of base64 without padding. */
 function isStrictlyEncoded(source: string, encoding: string): boolean {
-  if (encoding === "quoted-printable") return !/=(?![0-9a-f]{2}|\r?\n|$)/i.test(source);
+  if (encoding === "quoted-printable") {
+    const hasMixedLineEnds = source.includes("\r") && /(?:^|[^\r])\n/.test(source);
+    return !hasMixedLineEnds && !/=(?![0-9a-f]{2}|\r?\n|$)/i.test(source);
+  }
   if (isUuencode(encoding)) return !IRREGULAR_UUENCODE.test(source);
   return encoding !== "base64" || source.replace(/\s+/g, "").length % 4 === 0;
 }

@@ -107,5 +107,6 @@ function trimLineEnds(body: Bytes): Bytes {
     trimmed[length++] = byte;
     if (byte !== 0x20 && byte !== 0x09 && byte !== 0x0c) contentEnd = length;
   }
-  return trimmed.subarray(0, length);
+  // A final "=" is a soft line break, whose line end belongs to the delimiter.
+  return trimmed.subarray(0, trimmed[contentEnd - 1] === 0x3d ? contentEnd - 1 : length);
 }
