@@ -436,7 +436,7 @@ impl Supervisor {
         }
     }
 
-    /// Stops one engine while the others keep serving. Returns once its files are closed, or after a timeout.
+    /// Stops one engine while the others keep serving. Returns once its ledger is closed, or after a timeout.
     pub(super) async fn stop_engine(&mut self, key: u32, next_state: EpochState) {
         let previous_state =
             self.epochs.get_mut(&key).map(|supervised| std::mem::replace(&mut supervised.state, next_state));
@@ -449,12 +449,12 @@ impl Supervisor {
         if let Err(error) = Box::pin(engine.close()).await {
             error!(epoch, %error, "the Raft group of a previous or upcoming cluster configuration (epoch) has failed");
         }
-        let files_closed = async {
+        let ledger_closed = async {
             while directory.strong_count() > 0 {
                 sleep(POLL_INTERVAL / 10).await;
             }
         };
-        if timeout(DRAIN_TIMEOUT, files_closed).await.is_err() {
+        if timeout(DRAIN_TIMEOUT, ledger_closed).await.is_err() {
             warn!(epoch, "the databases of a stopped cluster configuration (epoch) are still in use");
         }
     }

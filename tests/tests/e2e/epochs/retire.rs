@@ -32,15 +32,33 @@ async fn copies_the_newest_share(cluster: &Cluster) {
         .unwrap();
 }
 
-/// Returns how many databases this node's process has open, and the IDs of its child processes.
-fn resources(cluster: &Cluster, node: usize) -> (usize, String) {
+/// Returns the databases that this node's process has open, by their sorted paths in its data directory, and the IDs of
+/// its child processes.
+fn resources(cluster: &Cluster, node: usize) -> (Vec<String>, String) {
     let process = format!("/proc/{}", cluster.process_id(node).unwrap());
     let files = fs::read_dir(format!("{process}/fd")).unwrap().flatten();
     let files = files.filter_map(|file| fs::read_link(file.path()).ok());
     let threads = fs::read_dir(format!("{process}/task")).unwrap().flatten();
     let children = threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
-    // Table files come and go with compactions; a database has one lock.
-    (files.filter(|file| file.to_string_lossy().contains("/LOCK")).count(), children.collect())
+    // Table files come and go with compactions; a database has one lock. A deleted lock keeps a suffix that says so.
+    let locks = files.map(|file| path_string(&file)).filter(|file| file.contains("/LOCK"));
+    let data = format!("{}/", path_string(&cluster.data_directory(node).canonicalize().unwrap()));
+    let mut databases: Vec<String> = locks.map(|lock| lock.replace(&data, "").replace("/LOCK", "")).collect();
+    databases.sort();
+    (databases, children.collect())
+}
+
+/// Waits until the first node has only the databases of `epoch`, the history, and the previous epoch's linked ledger
+/// open, and no child process. A retired Raft log can stay open for seconds after its deletion.
+async fn wait_for_databases_of(cluster: &Cluster, epoch: u32) {
+    let mut expected =
+        ["ledger", "log", "witness"].map(|name| format!("epochs/{epoch}/data/{name}")).to_vec();
+    expected.extend(["history".into(), format!("history/epoch-{}/ledger", epoch - 1)]);
+    let expected = (expected, String::new());
+    let is_as_expected = async || (resources(cluster, 0) == expected).then_some(());
+    if let Err(error) = eventually("earlier databases to close", is_as_expected).await {
+        panic!("{error}: expected {expected:?}, found {:?}", resources(cluster, 0));
+    }
 }
 
 async fn refresh(cluster: &mut Cluster) {
@@ -69,12 +87,11 @@ async fn one_process_and_port_serve_every_epoch() {
     assert!(ctl(retire).expect(1).await.contains("that a reconfiguration has replaced"));
 
     refresh(&mut cluster).await;
-    let (mut second, resources_in_epoch_1) = (seal(), resources(&cluster, 0));
+    wait_for_databases_of(&cluster, 1).await;
+    let mut second = seal();
     open(&client(), &people, &mut second).await.unwrap();
     refresh(&mut cluster).await;
-    let is_merged =
-        async || (resources(&cluster, 0) == (resources_in_epoch_1.0, String::new())).then_some(());
-    eventually("no more databases than after one change", is_merged).await.unwrap();
+    wait_for_databases_of(&cluster, 2).await;
     assert_eq!(cluster.trust.view().members(), first_trust.view().members());
     // The gauge is sampled periodically.
     let is_complete =
