@@ -53,7 +53,6 @@ mod certificate;
 mod constraints;
 mod crl;
 mod der;
-mod der_length_check;
 mod error;
 mod fields;
 mod key;

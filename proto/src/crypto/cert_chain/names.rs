@@ -7,14 +7,11 @@ use x509_cert::name::Name;
 use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
-use super::der_length_check;
 use crate::encoding::escaped_excerpt;
 
 /// Formats a name as text (RFC 4514), truncated if it is long.
 pub(super) fn text(name: &[u8]) -> String {
-    if der_length_check::check(name, 0, 0).is_ok()
-        && let Ok(name) = Name::from_der(name)
-    {
+    if let Ok(name) = Name::from_der(name) {
         return escaped_excerpt::display(&name);
     }
     let Ok(mut rdns) = parse_rdns(name) else { return format!("#{}", hex::encode(excerpt(name))) };
@@ -182,5 +179,14 @@ mod tests {
         let uuid = name(&[&value(SET, &value(SEQUENCE, &uuid.concat())), &set(3, 0x0c, b"Root")]);
         assert_eq!(text(&uuid), "CN=Root,#0c026869");
         assert_eq!(text(&[SET]), "#31");
+    }
+
+    /// x509-cert must check a length before it allocates memory for the value.
+    #[test]
+    fn a_length_beyond_the_name_allocates_nothing() {
+        let attribute = [value(OBJECT_IDENTIFIER, &[0x55, 4, 3]), vec![0x0c, 0x84, 0x0f, 0, 0, 0]].concat();
+        let name = name(&[&value(SET, &value(SEQUENCE, &attribute))]);
+        let peak = fairpost_hostile::peak(|| assert_eq!(text(&name), format!("#{}", hex::encode(&name))));
+        assert!(peak < 64 * 1024, "{peak} bytes were allocated for a name of {} bytes", name.len());
     }
 }
