@@ -111,7 +111,7 @@ pub(super) fn is_pinned(config: &ClientConfig) -> bool {
     Arc::ptr_eq(config.crypto_provider(), &provider())
 }
 
-/// The crypto provider for all TLS here. It is explicit, because other code may set the process-wide default.
+/// The crypto provider for pinned connections. It is explicit, because other code may set the process-wide default.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     Arc::clone(PROVIDER.get_or_init(|| Arc::new(cluster_provider())))
