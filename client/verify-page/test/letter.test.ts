@@ -142,6 +142,7 @@ test("warns of syntax that recipients read differently", () => {
     [attached("filename=a; filename*=utf-8''a"), attached("filename*=utf-8''a; filename*0*=utf-8''b")],
     [quotedPrintable(attached("filename=a", "=39")), quotedPrintable(attached("filename=a", "=39=ZZ"))],
     [quotedPrintable("\r\n9=20\r\n00"), quotedPrintable("\r\n9=\r00")],
+    [quotedPrintable(`\r\n${"9".repeat(40_000)}`), quotedPrintable(`\r\n${"9".repeat(50_000)}`)],
     [quotedPrintable("\r\n9\n00\n"), quotedPrintable("\r\n9\n00\r\n")],
     [uuencode("#8 )C"), uuencode("#8\t)C")],
     [uuencode("#8`)C"), uuencode("#8\r)C")],

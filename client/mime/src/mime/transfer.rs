@@ -76,13 +76,17 @@ impl<R: Read> TransferDecoder<R> {
                 mail_parser::Encoding::Base64.decode(&chunk).into_owned()
             }
             Encoding::QuotedPrintable | Encoding::Uuencode => {
+                let mut rest_of_line = self.input.by_ref().take(CHUNK_BYTES);
                 if !is_end {
-                    self.input.by_ref().take(CHUNK_BYTES).read_until(b'\n', &mut self.pending_input)?;
+                    rest_of_line.read_until(b'\n', &mut self.pending_input)?;
                 }
-                let chunk = std::mem::take(&mut self.pending_input);
+                let mut chunk = std::mem::take(&mut self.pending_input);
                 if self.encoding == Encoding::Uuencode {
                     uudecode(&chunk)
                 } else {
+                    if rest_of_line.limit() == 0 && !chunk.ends_with(b"\n") {
+                        self.pending_input = chunk.split_off(safe_cut(&chunk));
+                    }
                     mail_parser::Encoding::QuotedPrintable.decode(&normalize_lines(&chunk)).into_owned()
                 }
             }
@@ -164,6 +168,17 @@ impl DecodingIndex {
     }
 }
 
+/// Where to cut an unfinished quoted-printable line: before an escape, padding or CR that the next bytes may complete.
+/// A chunk with nothing else stays whole, so that the undecoded rest can't grow.
+fn safe_cut(chunk: &[u8]) -> usize {
+    let text_end = chunk.trim_ascii_end().len();
+    let escape = (text_end.saturating_sub(2)..text_end).find(|index| chunk.get(*index) == Some(&b'='));
+    match escape.unwrap_or(text_end) {
+        0 => chunk.len(),
+        cut => cut,
+    }
+}
+
 /// Settles what quoted-printable decoders disagree on, as verify.html and the hashes in issued certificates require: a
 /// bare LF after a CRLF is a CRLF too, and blanks at the end of the part are content.
 fn normalize_lines(chunk: &[u8]) -> Vec<u8> {
@@ -229,6 +244,33 @@ mod tests {
                 == "Grüße an alle\r\n".repeat(10_000).as_bytes()
         );
         assert_eq!(decoded(b"100 =% sure\n=41\n", Encoding::QuotedPrintable), b"100 =% sure\nA\n");
+    }
+
+    #[test]
+    fn a_long_quoted_printable_line_is_not_cut_within_an_escape() {
+        for (ending, expected) in
+            [("=41b", "Ab"), ("=\r\nb", "b"), ("\r\nb", "\r\nb"), (" \r\nb", "\r\nb"), (" b", " b")]
+        {
+            for bytes_before_cut in 0..=ending.len() {
+                let start = "a".repeat(2 * CHUNK_BYTES as usize - bytes_before_cut);
+                let found = decoded(format!("{start}{ending}").as_bytes(), Encoding::QuotedPrintable);
+                let found_ending = found.strip_prefix(start.as_bytes());
+                assert_eq!(
+                    found_ending,
+                    Some(expected.as_bytes()),
+                    "{ending:?}, cut after {bytes_before_cut}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn endless_quoted_printable_padding_is_not_buffered() {
+        let mut decoder = TransferDecoder::new(b"a".chain(io::repeat(b' ')), Encoding::QuotedPrintable);
+        for _ in 0..10 {
+            assert!(decoder.decode_next_chunk().unwrap());
+            assert!(decoder.pending_input.len() <= 2 * CHUNK_BYTES as usize);
+        }
     }
 
     /// The results are those of 0.8.0 and of verify.html.

@@ -295,7 +295,9 @@ const hasBoundary = (content: string, boundaries: string[]): boolean =>
 function isStrictlyEncoded(source: string, encoding: string): boolean {
   if (encoding === "quoted-printable") {
     const hasMixedLineEnds = source.includes("\r") && /(?:^|[^\r])\n/.test(source);
-    return !hasMixedLineEnds && !/=(?![0-9a-f]{2}|\r?\n|$)/i.test(source);
+    // The certificate's reader decodes a longer line in chunks, and up to 0.8.0 could cut it within an escape.
+    const hasLongLine = /(?:^|\n)[^\n]{49152}/.test(source);
+    return !hasMixedLineEnds && !hasLongLine && !/=(?![0-9a-f]{2}|\r?\n|$)/i.test(source);
   }
   if (isUuencode(encoding)) return !IRREGULAR_UUENCODE.test(source);
   return encoding !== "base64" || source.replace(/\s+/g, "").length % 4 === 0;
