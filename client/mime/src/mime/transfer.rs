@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_quoted_printable_line_keeps_its_escapes() {
+    fn a_long_quoted_printable_line_decodes_intact() {
         for (ending, expected) in
             [("=41b", "Ab"), ("=\r\nb", "b"), ("\r\nb", "\r\nb"), (" \r\nb", "\r\nb"), (" b", " b")]
         {
