@@ -45,8 +45,40 @@ if os.fork() == 0:
 os._exit(0)
 "#;
 
-/// Runs the demo under nohup, with a strict umask and a proxy that is down. Returns its standard error.
-fn run_demo(parent: &Path, mode: u32, webhook_status: &str) -> String {
+/// Exits in the middle of a request. A copy of the process waits until the gateway shuts down, checks that Postfix and
+/// the servers still run, and completes the request.
+const UNFINISHED_REQUEST_SCRIPT: &str = r#"
+import contextlib, glob, http.client, os, re, smtplib, socket, time, urllib.parse
+def port(key, path):
+    return int(re.search(rf'^{key} = "127.0.0.1:(\d+)"', open(path).read(), re.MULTILINE)[1])
+relay = port("address", "demo/gateway/gateway.toml")
+servers = [port("listen", path) for path in glob.glob("demo/cluster/n?/fairpostd.toml")]
+assert len(servers) == 4, servers
+
+body = b'{"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "I quit."}'
+api = http.client.HTTPConnection(urllib.parse.urlsplit(os.environ["FAIRPOST_API"]).netloc)
+headers = {"Authorization": "Bearer " + os.environ["FAIRPOST_API_KEY"], "Content-Type": "application/json"}
+api.request("POST", "/v1/mails", None, {**headers, "Content-Length": len(body), "Expect": "100-continue"})
+assert api.sock.recv(100).startswith(b"HTTP/1.1 100 ")
+if os.fork() != 0:
+    os._exit(0)
+
+with contextlib.suppress(ConnectionError):
+    while True:
+        socket.create_connection((api.host, api.port)).close()
+        time.sleep(0.05)
+assert smtplib.SMTP("127.0.0.1", relay, "localhost").noop()[0] == 250
+for server in servers:
+    socket.create_connection(("127.0.0.1", server)).close()
+api.send(body)
+response = api.getresponse()
+assert response.status < 300, response.read()
+print(response.headers["Request-Id"])
+"#;
+
+/// Runs the demo under nohup, with a strict umask and a proxy that is down. `options` end with a Python script that
+/// prints a request's ID. Returns the demo's standard error.
+fn run_demo(parent: &Path, mode: u32, options: &[&str]) -> String {
     fs::set_permissions(parent, fs::Permissions::from_mode(mode)).unwrap();
     let mut command = Command::new("unshare");
     command.args([
@@ -56,14 +88,7 @@ fn run_demo(parent: &Path, mode: u32, webhook_status: &str) -> String {
         r#"ip link set lo up && umask 077 && trap "" HUP && exec setsid -w "$@""#,
         "sh",
     ]);
-    command.arg(binary("fairpost-gateway")).args([
-        "demo",
-        "--dir",
-        "demo",
-        "--webhook",
-        "http://127.0.0.1:3000/",
-    ]);
-    command.args(["--", "python3", "-c", API_CLIENT_SCRIPT, webhook_status]).current_dir(parent);
+    command.arg(binary("fairpost-gateway")).args(["demo", "--dir", "demo"]).args(options).current_dir(parent);
     command.envs(["http_proxy", "https_proxy"].map(|name| (name, "http://127.0.0.1:3128")));
     command.env_remove("no_proxy").env_remove("NO_PROXY");
     let demo = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -78,15 +103,25 @@ fn run_demo(parent: &Path, mode: u32, webhook_status: &str) -> String {
 #[ignore = "system, ci"]
 fn only_a_failing_webhook_causes_warnings() {
     let parent = tempfile::tempdir().unwrap();
-    let errors = run_demo(parent.path(), 0o711, "200");
+    let options =
+        |status| ["--webhook", "http://127.0.0.1:3000/", "--", "python3", "-c", API_CLIENT_SCRIPT, status];
+    let errors = run_demo(parent.path(), 0o711, &options("200"));
     let log = || fs::read_to_string(parent.path().join("demo/gateway.log")).unwrap();
     let first_log = log();
     assert!(!["WARN", "ERROR", "directly"].iter().any(|word| errors.contains(word)), "{errors}");
 
-    let errors = run_demo(parent.path(), 0o700, "308");
+    let errors = run_demo(parent.path(), 0o700, &options("308"));
     let is_webhook_warning = |line: &str| {
         ["WARN", "evt_", "308", "redirects are not followed"].iter().all(|part| line.contains(part))
     };
     assert!(errors.lines().any(is_webhook_warning) && errors.contains("may not enter"), "{errors}");
     assert!(log().starts_with(&first_log));
+}
+
+#[test]
+#[ignore = "system, ci"]
+fn the_gateway_finishes_its_work_before_postfix_and_the_cluster_stop() {
+    let parent = tempfile::tempdir().unwrap();
+    let errors = run_demo(parent.path(), 0o711, &["--", "python3", "-c", UNFINISHED_REQUEST_SCRIPT]);
+    assert!(!["WARN", "ERROR", "directly"].iter().any(|word| errors.contains(word)), "{errors}");
 }

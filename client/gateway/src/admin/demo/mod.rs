@@ -13,8 +13,8 @@
 //! # Guarantees
 //!
 //! Everything listens on loopback addresses only, no mail or webhook leaves the machine, and all that the demo starts
-//! stops with it. `tests/consumers/api` tests it as applications use it, and `tests/tests/gateway/demo.rs` when
-//! something is wrong.
+//! stops with it, the gateway first. `tests/consumers/api` tests it as applications use it, and
+//! `tests/tests/gateway/demo.rs` when something is wrong.
 
 mod application;
 pub(crate) mod mailboxes;
@@ -27,17 +27,19 @@ mod without_browser;
 
 use std::ffi::OsString;
 use std::fs;
-use std::future::pending;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context as _;
+use fairpost::internal::local_cluster::Servers;
 use fairpost::internal::sandbox::{self, Sandbox, Settings};
 use fairpost::internal::wrapped_command;
 use fairpost::pades;
 use fairpost::pades::testing::TimestampServer;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Fuse, FusedFuture as _};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -85,6 +87,23 @@ pub struct Options {
     pub log: Arc<OnceLock<fs::File>>,
 }
 
+/// The gateway, and everything that has to outlive it.
+struct RunningGateway {
+    future: Fuse<BoxFuture<'static, anyhow::Result<()>>>,
+    stop_sender: oneshot::Sender<()>,
+    _services: (Option<Postfix>, TimestampServer, Servers),
+    sandbox: Sandbox,
+}
+
+impl RunningGateway {
+    /// Waits for the gateway's shutdown before the services stop. Dropping it instead would abort its tasks only some
+    /// time later, and they would log the missing services as failures.
+    async fn shut_down(self) -> anyhow::Result<()> {
+        drop(self.stop_sender);
+        if self.future.is_terminated() { Ok(()) } else { self.future.await }
+    }
+}
+
 /// Runs the demo. `print_line` receives the output for the user. Calls `announce` when everything is ready, and returns
 /// the exit code of [`Options::command`].
 ///
@@ -97,18 +116,27 @@ pub async fn run(
     print_line: impl Fn(&str),
     announce: impl Fn(&Settings),
 ) -> anyhow::Result<i32> {
-    wrapped_command::run(&options.command, |settings_sender| {
-        run_demo(options, mode, &print_line, &announce, settings_sender)
+    let mut gateway = None;
+    let code = wrapped_command::run(&options.command, |settings_sender| {
+        run_demo(options, mode, &print_line, &announce, settings_sender, &mut gateway)
     })
-    .await
+    .await;
+    let shutdown_result = match gateway {
+        Some(gateway) => gateway.shut_down().await,
+        None => Ok(()),
+    };
+    code.and_then(|code| shutdown_result.map(|()| code))
 }
 
+/// Starts the components and serves the user. The gateway is left in `gateway_slot`, since this future is dropped at
+/// the end of the demo.
 async fn run_demo(
     options: &Options,
     mode: DemoMode,
     print_line: &impl Fn(&str),
     announce: &impl Fn(&Settings),
     settings_sender: oneshot::Sender<Settings>,
+    gateway_slot: &mut Option<RunningGateway>,
 ) -> anyhow::Result<()> {
     let webhook_origin = options.webhook.as_ref().map(application::local_origin).transpose()?;
     let sandbox = Sandbox::open(options.folder.as_deref(), "fairpost-gateway")?;
@@ -120,7 +148,7 @@ async fn run_demo(
     let api = api
         .with_context(|| format!("cannot listen on port {}; choose another --api-port", options.api_port))?;
     print_line("Starting a cluster of four servers, a mail server and the gateway, on this machine alone.");
-    let _servers = Box::pin(sandbox.start_cluster()).await.context("cannot start the cluster")?;
+    let servers = Box::pin(sandbox.start_cluster()).await.context("cannot start the cluster")?;
     let (smtp_sink, pages_listener) = (bind_free_port().await?, bind_free_port().await?);
     let ports = free_ports(smtp_sink.local_addr()?).await?;
     let login_secret = create_login_secret(&directory.join("gateway"))?;
@@ -164,6 +192,13 @@ async fn run_demo(
         // The receiver is dropped only when the whole demo ends.
         let _ = ready_sender.send(());
     };
+    let (stop_sender, stop_receiver) = oneshot::channel();
+    let RunningGateway { future: gateway, sandbox, .. } = gateway_slot.insert(RunningGateway {
+        future: run::run(config.clone(), on_ready, stop_receiver.map(drop)).boxed().fuse(),
+        stop_sender,
+        _services: (postfix, timestamp_server, servers),
+        sandbox,
+    });
     let user_interface = async {
         ready_receiver.await?;
         let state = PageState {
@@ -172,10 +207,10 @@ async fn run_demo(
             gateway: Box::pin(Gateway::open_existing(config.clone())).await?,
         };
         if mode == DemoMode::Story {
-            return Box::pin(without_browser::run_script(directory, &state, print_line)).await;
+            return Box::pin(without_browser::run_script(sandbox.path(), &state, print_line)).await;
         }
         let settings =
-            Box::pin(application::settings(&sandbox, &state.gateway, address, options.webhook.as_ref()))
+            Box::pin(application::settings(sandbox, &state.gateway, address, options.webhook.as_ref()))
                 .await?;
         sandbox.publish(&settings)?;
         print_line(&format!(
@@ -194,7 +229,7 @@ async fn run_demo(
     };
     tokio::select! {
         result = Box::pin(user_interface) => result,
-        result = Box::pin(run::run(config.clone(), on_ready, pending())) => result,
+        result = gateway => result,
     }
 }
 
