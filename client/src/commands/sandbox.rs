@@ -88,7 +88,8 @@ impl Sandbox {
         Ok(secret_file::replace(&self.path.join(READY_FILE), &settings.exports())?)
     }
 
-    fn remove_ready_file(&self) {
+    /// Tells scripts that the cluster can't be used any more.
+    pub fn remove_ready_file(&self) {
         let _ = fs::remove_file(self.path.join(READY_FILE));
     }
 }

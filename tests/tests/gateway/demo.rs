@@ -45,10 +45,10 @@ if os.fork() == 0:
 os._exit(0)
 "#;
 
-/// Exits in the middle of a request. A copy of the process waits until the gateway shuts down, checks that Postfix and
-/// the servers still run, and completes the request.
+/// Exits in the middle of its second request. A copy of the process waits until the gateway shuts down, and checks that
+/// Postfix and the servers still run. It then completes the request, or with `interrupt` signals the demo.
 const UNFINISHED_REQUEST_SCRIPT: &str = r#"
-import contextlib, glob, http.client, os, re, smtplib, socket, time, urllib.parse
+import contextlib, glob, http.client, os, re, select, signal, smtplib, socket, sys, time, urllib.parse
 def port(key, path):
     return int(re.search(rf'^{key} = "127.0.0.1:(\d+)"', open(path).read(), re.MULTILINE)[1])
 relay = port("address", "demo/gateway/gateway.toml")
@@ -58,8 +58,12 @@ assert len(servers) == 4, servers
 body = b'{"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "I quit."}'
 api = http.client.HTTPConnection(urllib.parse.urlsplit(os.environ["FAIRPOST_API"]).netloc)
 headers = {"Authorization": "Bearer " + os.environ["FAIRPOST_API_KEY"], "Content-Type": "application/json"}
+api.request("GET", "/v1/mails", None, headers)
+response = api.getresponse()
+response.read()
 api.request("POST", "/v1/mails", None, {**headers, "Content-Length": len(body), "Expect": "100-continue"})
 assert api.sock.recv(100).startswith(b"HTTP/1.1 100 ")
+demo = os.pidfd_open(os.getppid())
 if os.fork() != 0:
     os._exit(0)
 
@@ -67,12 +71,16 @@ with contextlib.suppress(ConnectionError):
     while True:
         socket.create_connection((api.host, api.port)).close()
         time.sleep(0.05)
+assert not os.path.exists("demo/env")
 assert smtplib.SMTP("127.0.0.1", relay, "localhost").noop()[0] == 250
 for server in servers:
     socket.create_connection(("127.0.0.1", server)).close()
-api.send(body)
-response = api.getresponse()
-assert response.status < 300, response.read()
+if sys.argv[1] == "interrupt":
+    signal.pidfd_send_signal(demo, signal.SIGINT)
+    select.select([demo], [], [])
+else:
+    api.send(body)
+    assert api.getresponse().status < 300
 print(response.headers["Request-Id"])
 "#;
 
@@ -122,6 +130,16 @@ fn only_a_failing_webhook_causes_warnings() {
 #[ignore = "system, ci"]
 fn the_gateway_finishes_its_work_before_postfix_and_the_cluster_stop() {
     let parent = tempfile::tempdir().unwrap();
-    let errors = run_demo(parent.path(), 0o711, &["--", "python3", "-c", UNFINISHED_REQUEST_SCRIPT]);
+    let errors =
+        run_demo(parent.path(), 0o711, &["--", "python3", "-c", UNFINISHED_REQUEST_SCRIPT, "complete"]);
     assert!(!["WARN", "ERROR", "directly"].iter().any(|word| errors.contains(word)), "{errors}");
+}
+
+#[test]
+#[ignore = "system, ci"]
+fn a_signal_ends_the_wait_for_the_gateway() {
+    let parent = tempfile::tempdir().unwrap();
+    let errors =
+        run_demo(parent.path(), 0o711, &["--", "python3", "-c", UNFINISHED_REQUEST_SCRIPT, "interrupt"]);
+    assert!(!errors.contains("did not finish before shutdown"), "{errors}");
 }

@@ -35,7 +35,7 @@ use std::sync::{Arc, OnceLock};
 use anyhow::Context as _;
 use fairpost::internal::local_cluster::Servers;
 use fairpost::internal::sandbox::{self, Sandbox, Settings};
-use fairpost::internal::wrapped_command;
+use fairpost::internal::{interrupt, wrapped_command};
 use fairpost::pades;
 use fairpost::pades::testing::TimestampServer;
 use futures::FutureExt as _;
@@ -96,11 +96,19 @@ struct RunningGateway {
 }
 
 impl RunningGateway {
-    /// Waits for the gateway's shutdown before the services stop. Dropping it instead would abort its tasks only some
-    /// time later, and they would log the missing services as failures.
+    /// Stops the services after the gateway has shut down, or at the next termination signal. A gateway that is merely
+    /// dropped leaves its tasks running for a moment, and they would log the missing services as failures.
     async fn shut_down(self) -> anyhow::Result<()> {
+        if self.future.is_terminated() {
+            return Ok(());
+        }
+        self.sandbox.remove_ready_file();
         drop(self.stop_sender);
-        if self.future.is_terminated() { Ok(()) } else { self.future.await }
+        tokio::select! {
+            biased;
+            result = interrupt::wait() => Ok(result?),
+            result = self.future => result,
+        }
     }
 }
 
