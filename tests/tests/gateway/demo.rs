@@ -45,8 +45,9 @@ if os.fork() == 0:
 os._exit(0)
 "#;
 
-/// Exits in the middle of its second request. A copy of the process waits until the gateway shuts down, and checks that
-/// Postfix and the servers still run. It then completes the request, or with `interrupt` signals the demo.
+/// Makes one request for its ID, and exits in the middle of a second. A copy of the process waits until the gateway
+/// shuts down, and checks that the ready file is gone while Postfix and the servers still run. It then completes the
+/// request, or with `interrupt` signals the demo.
 const UNFINISHED_REQUEST_SCRIPT: &str = r#"
 import contextlib, glob, http.client, os, re, select, signal, smtplib, socket, sys, time, urllib.parse
 def port(key, path):
@@ -128,7 +129,7 @@ fn only_a_failing_webhook_causes_warnings() {
 
 #[test]
 #[ignore = "system, ci"]
-fn the_gateway_finishes_its_work_before_postfix_and_the_cluster_stop() {
+fn postfix_and_the_cluster_outlive_the_gateway() {
     let parent = tempfile::tempdir().unwrap();
     let errors =
         run_demo(parent.path(), 0o711, &["--", "python3", "-c", UNFINISHED_REQUEST_SCRIPT, "complete"]);

@@ -34,8 +34,8 @@ const DEFAULT_LOG_FILTER: &str = "info,fairpost_gateway::frontends::api=debug";
                         $FAIRPOST_RECEIVING_KEY receives that mail.\n\n\
                         Needs fairpostd and fairpostctl in the same directory as this program, and uses Postfix \
                         if it is installed: a private one, with its own configuration and queue, that only this \
-                        machine reaches. Without a command, Ctrl-C stops everything once the gateway has finished its \
-                        current work, and a second Ctrl-C stops it at once.")]
+                        machine reaches. Without a command, Ctrl-C stops everything. Before it exits, the demo waits \
+                        for the gateway to finish its current work; a further Ctrl-C ends that wait.")]
 pub(super) struct Demo {
     /// The directory for all files, which is kept; it must be new, empty or an earlier demo's [default: a temporary
     /// directory, removed at the end].

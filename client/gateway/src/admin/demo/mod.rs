@@ -104,6 +104,7 @@ impl RunningGateway {
         }
         self.sandbox.remove_ready_file();
         drop(self.stop_sender);
+        // The signal listener comes first, so that it exists before the gateway closes its ports.
         tokio::select! {
             biased;
             result = interrupt::wait() => Ok(result?),
