@@ -1,7 +1,7 @@
 # Fairpost's four programs, on glibc, libstdc++, OpenSSL and BusyBox alone: no package manager. See
 # docs/operating/containers.md.
 #
-#   DOCKER_BUILDKIT=1 docker build -f Containerfile -t localhost/fairpost:0.9.0 .      (or: podman build)
+#   DOCKER_BUILDKIT=1 docker build -f Containerfile -t localhost/fairpost:0.10.0 .      (or: podman build)
 #
 # ops/packaging/image builds the final stage from programs that are already compiled, in place of the stage "build".
 
@@ -19,7 +19,7 @@ FROM scratch
 COPY --from=build /image/root/ /
 # A new named volume inherits the owner of its mount point.
 COPY --from=build --chown=65532:65532 /image/state/ /var/lib/
-ARG VERSION=0.9.0
+ARG VERSION=0.10.0
 ARG REVISION=""
 LABEL org.opencontainers.image.title="Fairpost" \
       org.opencontainers.image.description="A Byzantine-fault-tolerant trusted third party for certified e-mail" \

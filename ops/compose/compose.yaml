@@ -26,7 +26,7 @@ x-confined: &confined
 
 x-fairpost: &fairpost
   <<: *confined
-  image: localhost/fairpost:0.9.0
+  image: localhost/fairpost:0.10.0
   pull_policy: never
   network_mode: service:mailbox
   read_only: true
