@@ -270,8 +270,9 @@ class Gateway:
         if self.supported("mail", "erase"):
             accepted = self.accepted_ids[0]
             show = command_seconds(self.command("mail", "show", accepted))
+            party = [SENDER] if self.supported("export", "[MAIL]") else []
             export = command_seconds(
-                self.command("export", "--with-content", "--out", self.directory / "one", accepted)
+                self.command("export", "--with-content", "--out", self.directory / "one", *party, accepted)
             )
             hold = command_seconds(self.command("mail", "hold", mail))
             output(self.command("mail", "hold", "--lift", mail))

@@ -94,6 +94,15 @@ async fn a_customer_is_revoked_replaced_and_removed() {
         json(&provider, &["mail", "find", "--all", "c@example.net"]).await["mails"][0]["stage"],
         "accepted"
     );
+    let sent = json(&provider, &["mail", "find", ANNA]).await;
+    let exchange = sent["mails"][0]["exchange"].as_str().unwrap();
+    for (party, expected) in [(ANNA, [1, 0]), ("d@example.net", [0, 1])] {
+        let out = directory.path().join(party).display().to_string();
+        let refused = provider.command(&["export", "--with-content", "--out", &out, exchange]).await;
+        assert!(refused.code == Some(1) && refused.err.contains(party), "{refused:?}");
+        let summary = json(&provider, &["export", "--with-content", "--out", &out, party, exchange]).await;
+        assert_eq!([&summary["mails"], &summary["received_mails"]], expected.map(Value::from).each_ref());
+    }
     let preview = provider.command(&["customer", "remove", "--force", ANNA]).await;
     assert!(preview.out.starts_with(b"Would erase"), "{preview:?}");
     assert!(preview.code == Some(1) && preview.err.contains("add --yes"), "{preview:?}");

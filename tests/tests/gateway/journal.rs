@@ -26,7 +26,11 @@ const RECORDED_COMMANDS: [(&str, &str, &str); 25] = [
     ("webhook remove", "whk_b48f0e6f1ab7aa7e", "whk_b48f0e6f1ab7aa7e"),
     ("mail find", "uwe@example.net", "uwe@example.net"),
     ("mail show", MAIL_ID, "clerk@law.example"),
-    ("export", "942463ec7e872e1d756915cfcf252878 --with-content --out ROOT/letter", "clerk@law.example"),
+    (
+        "export",
+        "law.example 942463ec7e872e1d756915cfcf252878 --with-content --out ROOT/letter",
+        "clerk@law.example",
+    ),
     ("export", "--to uwe@example.net --with-content --out ROOT/letters", "uwe@example.net"),
     ("mail hold", MAIL_ID, "clerk@law.example"),
     ("mail hold", "--lift 942463ec7e872e1d756915cfcf252878", MAIL_ID),

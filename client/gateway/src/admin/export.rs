@@ -1,8 +1,11 @@
-//! Writes a customer's evidence into a directory: one directory for each mail, the trust files, and `index.csv`.
+//! Writes one party's evidence into a directory: one directory for each mail, the trust files, and `index.csv`.
 //!
 //! Received mails have a directory and an index of their own (`received`).
 //!
-//! The index is renamed into place last, so an export that was interrupted has none.
+//! # Guarantees
+//!
+//! - An export has a mail's sender's side only if its sender is named (`api::tests::sides`).
+//! - The index is renamed into place last, so an export that was interrupted has none.
 
 mod received;
 
@@ -13,22 +16,24 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context as _, ensure};
-use fairpost::{Timestamp, trust};
+use anyhow::{Context as _, bail, ensure};
+use fairpost::{Address, Timestamp, trust};
 use fairpost_proto::ids::ClusterId;
 use serde::Serialize;
 
 use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
-use crate::model::{AddressOrDomain, Mail, MailObject, spreadsheet_cell};
+use crate::model::{AddressOrDomain, Mail, MailObject, reference, spreadsheet_cell};
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::closed_accounts::Tenure;
 use crate::storage::store::millis;
 use crate::storage::store::paginated_queries::MailFilter;
 
 const PAGE_SIZE: u32 = 100;
-const DISCLOSING_FILE: &str = "discloses-letter_certificate.pdf";
+const CERTIFICATE_FILE: &str = "certificate.pdf";
 const PARTIAL_INDEX: &str = "index.csv.partial";
+const POSTING_CERTIFICATE_FILE: &str = "posting.pdf";
 const POSTING_FILE: &str = "posting.cbor";
 const PROOF_FILE: &str = "proof.cbor";
 const COLUMNS: [&str; 13] = [
@@ -78,8 +83,9 @@ pub async fn export(
         matches!(owner, AddressOrDomain::Domain(name) if gateway.config.customers.has(name))
             || !store.mails_of(owner, &all, None, 1).await?.is_empty()
             || !store.received_by(owner, &all, None).await?.is_empty(),
-        "{owner} has sent or received no mail as a customer. For the mails to a recipient, use --to ADDRESS; for a \
-         closed account, --former"
+        "{owner} has sent or received no mail as a customer. For a closed account, add --former. For anybody else, \
+         `fairpost-gateway mail find --all ADDRESS` lists the mails from and to him, and `export --to ADDRESS` has \
+         those that he has received"
     );
     let mut export = Export::begin(gateway, includes_content, directory)?;
     let mut cursor = None;
@@ -99,42 +105,81 @@ pub async fn export(
     export.finish()
 }
 
-/// Like [`export`], for the mails of these exchanges. Each is exported from its sender's side, and from its recipient's
-/// only if that has more.
+/// Like [`export`], for the recipient's side of the mails to anybody, customer or not. Of `filter`, the times and the
+/// tenure apply.
 ///
 /// # Errors
 ///
-/// When the database can't be read, or the directory can't be written.
-pub async fn export_mails(
+/// When the gateway has no mail for `recipient`, the database can't be read, or the directory can't be written.
+pub async fn export_to(
     gateway: &Arc<Gateway>,
-    exchanges: &[String],
+    recipient: &Address,
+    filter: &MailFilter,
     includes_content: bool,
     directory: &Path,
 ) -> anyhow::Result<ExportSummary> {
-    let mut export = Export::begin(gateway, includes_content, directory)?;
-    for page in exchanges.chunks(PAGE_SIZE as usize) {
-        crate::delivery::received::enter_unchecked_among(gateway, page).await?;
-        let (mut sent_mails, mut received_mails) = (Vec::new(), Vec::new());
-        for exchange in page {
-            let sent_mail = gateway.store.mail_by_exchange(exchange).await?;
-            if let Some(mail) = gateway.store.received(exchange).await?
-                && sent_mail
-                    .as_ref()
-                    .is_none_or(|sent_mail| sent_mail.is_archived && includes_content && mail.has_letter())
-            {
-                received_mails.push(mail);
-            }
-            sent_mails.extend(sent_mail);
-        }
-        Box::pin(export.add_sent(&sent_mails)).await?;
-        Box::pin(export.add_received(&received_mails)).await?;
+    let mut mails = Vec::new();
+    for exchange in gateway.store.exchanges_to(recipient, u32::MAX).await?.iter().rev() {
+        mails.extend(Box::pin(received::recipient_side(gateway, exchange)).await?);
     }
+    mails.retain(|mail| filter.tenure.is_none_or(|tenure| is_within(tenure, mail.created)));
+    ensure!(
+        !mails.is_empty(),
+        "the gateway keeps nothing for {recipient} as a recipient. `fairpost-gateway mail find {recipient}` lists the \
+         mails from and to that address; for a closed account, add --former"
+    );
+    mails.retain(|mail| {
+        filter.created_from.is_none_or(|from| from <= mail.created)
+            && filter.created_before.is_none_or(|before| mail.created < before)
+    });
+    let mut export = Export::begin(gateway, includes_content, directory)?;
+    Box::pin(export.add_received(&mails)).await?;
     export.finish()
+}
+
+/// Like [`export`], for one mail: the side of `party`, which is an owner with its period. A domain that is both the
+/// sender's and the recipient's gets both sides. Only another provider's mail needs no `party`, since it has one side.
+///
+/// # Errors
+///
+/// When `party` is missing or has no side of the mail, the database can't be read, or the directory can't be written.
+pub async fn export_mail(
+    gateway: &Arc<Gateway>,
+    party: Option<(&AddressOrDomain, Tenure)>,
+    exchange: &str,
+    includes_content: bool,
+    directory: &Path,
+) -> anyhow::Result<ExportSummary> {
+    let mut sent = gateway.store.mail_by_exchange(exchange).await?;
+    let mut received = Box::pin(received::recipient_side(gateway, exchange)).await?;
+    let number = reference::mail_number(exchange);
+    if let Some((owner, tenure)) = party {
+        sent = sent.filter(|mail| owner.owns(&mail.sender) && is_within(tenure, mail.created));
+        received = received.filter(|mail| owner.owns(&mail.recipient) && is_within(tenure, mail.created));
+    } else if let Some(Mail { sender, recipient, .. }) = &sent {
+        bail!(
+            "say whom the export is for: `{sender} {number}` gives the sender's side, and `{recipient} {number}` the \
+             recipient's"
+        );
+    }
+    ensure!(
+        sent.is_some() || received.is_some(),
+        "the gateway keeps nothing of this mail for that party. `fairpost-gateway mail show {number}` names its sender \
+         and its recipient; for a closed account, add --former"
+    );
+    let mut export = Export::begin(gateway, includes_content, directory)?;
+    Box::pin(export.add_sent(sent.as_slice())).await?;
+    Box::pin(export.add_received(received.as_slice())).await?;
+    export.finish()
+}
+
+fn is_within(tenure: Tenure, time: Timestamp) -> bool {
+    tenure.from <= time && tenure.closed.is_none_or(|closed| time <= closed)
 }
 
 type Index = csv::Writer<BufWriter<File>>;
 /// The names of a mail's files, each with its content, or the reason why it is missing.
-type Files = Vec<(&'static str, anyhow::Result<Option<SpooledBuffer>>)>;
+type Files = Vec<(String, anyhow::Result<Option<SpooledBuffer>>)>;
 
 /// An export that is being written.
 struct Export<'e> {
@@ -193,18 +238,13 @@ impl<'e> Export<'e> {
     }
 
     /// Writes a mail's files into the subdirectory `name`, and the trust file of its proof. Returns those that exist.
-    async fn write_files(
-        &mut self,
-        name: &str,
-        exchange: &str,
-        files: Files,
-    ) -> anyhow::Result<Vec<&'static str>> {
+    async fn write_files(&mut self, name: &str, exchange: &str, files: Files) -> anyhow::Result<Vec<String>> {
         let (mail_directory, mut written_files) = (self.directory.join(name), Vec::new());
         fs::create_dir_all(&mail_directory)?;
         for (file, content) in files {
             match content {
                 Ok(Some(mut content)) => {
-                    let mut copy = File::create(mail_directory.join(file))?;
+                    let mut copy = File::create(mail_directory.join(&file))?;
                     tokio::task::spawn_blocking(move || io::copy(&mut content, &mut copy)).await??;
                     written_files.push(file);
                 }
@@ -212,7 +252,9 @@ impl<'e> Export<'e> {
                 Err(error) => self.summary.missing_files.push(format!("{name}/{file}: {error:#}")),
             }
         }
-        if let Some(file) = written_files.iter().rfind(|file| [POSTING_FILE, PROOF_FILE].contains(*file)) {
+        if let Some(file) =
+            written_files.iter().rfind(|file| [POSTING_FILE, PROOF_FILE].contains(&file.as_str()))
+        {
             let proof = fs::read(mail_directory.join(file))?;
             if let Err(error) =
                 add_trust_file(self.gateway, exchange, &proof, &mut self.exported_clusters, self.directory)
@@ -263,44 +305,57 @@ fn add_trust_file(
     Ok(())
 }
 
-async fn evidence_files(
-    gateway: &Gateway,
-    mail: &Mail,
-    includes_content: bool,
-) -> Vec<(&'static str, anyhow::Result<Option<SpooledBuffer>>)> {
+async fn evidence_files(gateway: &Gateway, mail: &Mail, includes_content: bool) -> Files {
     let store = &gateway.store;
     let require_file = |file: anyhow::Result<Option<SpooledBuffer>>| {
         file?.context("a file of the mail is missing from the gateway's storage").map(Some)
     };
     let mut files = vec![(
-        POSTING_FILE,
+        POSTING_FILE.into(),
         store
             .posting_proof(&mail.exchange)
             .await
             .map(|proof| proof.map(SpooledBuffer::from))
             .map_err(Into::into),
     )];
-    files.push(("mail.json", mail_json(gateway, mail, includes_content).await.map(Some)));
+    files.push(("mail.json".into(), mail_json(gateway, mail, includes_content).await.map(Some)));
     if mail.stage.is_end() {
         // `certificate.pdf` never discloses an unaccepted letter, and the one that does stands beside it.
         let full = if includes_content { evidence::certificate(gateway, mail).await } else { Ok(None) };
         let certificate = match full {
             Ok(Some(full)) if full.discloses_letter => {
-                files.push((DISCLOSING_FILE, Ok(Some(full.pdf))));
+                files.push((full.file_name(CERTIFICATE_FILE), Ok(Some(full.pdf))));
                 evidence::certificate_without_content(gateway, mail).await
             }
             Ok(None) => evidence::certificate_without_content(gateway, mail).await,
             full => full.map(|full| Some(full?.pdf)),
         };
-        files.push(("certificate.pdf", require_file(certificate)));
+        files.push((CERTIFICATE_FILE.into(), require_file(certificate)));
         let proof = match includes_content {
             true => evidence::proof(gateway, mail).await,
             false => evidence::proof_without_key(gateway, mail).await,
         };
-        files.push((PROOF_FILE, require_file(proof)));
+        files.push((PROOF_FILE.into(), require_file(proof)));
     } else {
-        let certificate = evidence::posting_certificate(gateway, mail, includes_content).await;
-        files.push(("posting.pdf", certificate.map(|certificate| Some(certificate?.pdf.into()))));
+        // The same holds for `posting.pdf`.
+        let full = if includes_content {
+            evidence::posting_certificate(gateway, mail, true).await
+        } else {
+            Ok(None)
+        };
+        let certificate = match full {
+            Ok(full) => {
+                if let Some(full) = full.filter(|full| full.has_opening) {
+                    files.push((full.file_name(mail, POSTING_CERTIFICATE_FILE), Ok(Some(full.pdf.into()))));
+                }
+                evidence::posting_certificate(gateway, mail, false).await
+            }
+            error => error,
+        };
+        files.push((
+            POSTING_CERTIFICATE_FILE.into(),
+            certificate.map(|certificate| Some(certificate?.pdf.into())),
+        ));
     }
     // The recipient may still keep the sealed file of an archived mail.
     if includes_content && !mail.is_archived {
@@ -308,8 +363,9 @@ async fn evidence_files(
         // An undecidable mail may never get the delivery certificate that would embed its sealed mail.
         let needs_separate_file =
             |file: &SpooledBuffer| mail.undecidable_since().is_some() || !evidence::can_embed(file);
-        files.push(("message.fairpost", sealed_mail.map(|file| file.filter(needs_separate_file))));
-        files.push((fairpost::content_proof::FILE_NAME, store.files().read(&mail.opening_file()).await));
+        files.push(("message.fairpost".into(), sealed_mail.map(|file| file.filter(needs_separate_file))));
+        let name = evidence::letter_file_name(mail, fairpost::content_proof::FILE_NAME);
+        files.push((name, store.files().read(&mail.opening_file()).await));
     }
     files
 }
@@ -325,7 +381,7 @@ fn index_row(
     mail: &Mail,
     includes_content: bool,
     directory: String,
-    files: &[&str],
+    files: &[String],
 ) -> [String; COLUMNS.len()] {
     let time = |time: Option<Timestamp>| time.map(|time| time.to_string()).unwrap_or_default();
     [

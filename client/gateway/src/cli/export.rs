@@ -7,12 +7,13 @@ use anyhow::{Context as _, ensure};
 use clap::{ArgGroup, Args};
 use fairpost::internal::address;
 use fairpost::{Address, Timestamp};
-use fairpost_gateway::admin::export::{ExportSummary, export, export_mails};
+use fairpost_gateway::admin::export::{ExportSummary, export, export_mail, export_to};
 use fairpost_gateway::delivery::gateway::Gateway;
 use fairpost_gateway::delivery::support;
 use fairpost_gateway::frontends::api::keys::read_owner;
-use fairpost_gateway::model::parse_time;
+use fairpost_gateway::model::{AddressOrDomain, parse_time};
 use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::store::closed_accounts::Tenure;
 use fairpost_gateway::storage::store::paginated_queries::MailFilter;
 use serde::Serialize;
 
@@ -22,22 +23,26 @@ use super::{ConfigArgs, Exit, OwnerArgs, block_on};
 /// The version of the JSON form.
 const JSON_VERSION: u32 = 1;
 
-/// Export a customer's delivery certificates and proofs into a new directory, with each mail's JSON and a CSV index.
+/// Export one party's delivery certificates and proofs into a new directory, with each mail's JSON and a CSV index.
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("content").required(true),
     after_help = "Example:\n  fairpost-gateway export --without-content --out evidence example.org\n  \
-    fairpost-gateway export --with-content --out letter 9f2b7c0d5e8a41f6\n  \
+    fairpost-gateway export --with-content --out letter example.org 9f2b7c0d5e8a41f6\n  \
     fairpost-gateway export --with-content --out letters --to ben@example.net\n\n\
     The files are not encrypted. Exits with 2 if one is missing, such as a certificate that can't be sealed now."
 )]
 pub(super) struct Export {
     #[command(flatten)]
     config: ConfigArgs,
-    /// A customer's address or domain, for all that it has sent and received; or one mail's id, exchange or number.
+    /// Whom the export is for: a customer's address or domain, for all that it has sent and received. With MAIL, also
+    /// any recipient's address.
     #[arg(required_unless_present = "to")]
     owner: Option<String>,
-    /// Only mails to this recipient. Without a customer, those from all senders.
+    /// Only OWNER's side of the mail with this id, exchange or number. Another provider's mail needs no OWNER.
+    #[arg(conflicts_with_all = ["to", "from", "before"])]
+    mail: Option<String>,
+    /// Only mails to this recipient. Without OWNER, the export is for him, and has no more than his pages give him.
     #[arg(long, value_name = "ADDRESS", value_parser = |text: &str| address::read(text))]
     to: Option<Address>,
     /// The directory for the export; it must be empty, or not exist.
@@ -49,7 +54,7 @@ pub(super) struct Export {
     /// Only mails submitted before this day (UTC) or time.
     #[arg(long, value_name = "DATE", value_parser = parse_time)]
     before: Option<Timestamp>,
-    /// Include subjects and letters, also those that nobody has accepted. No retention or erasure reaches this copy.
+    /// Include subjects and letters, for their sender also unaccepted ones. No retention or erasure reaches this copy.
     #[arg(long, group = "content")]
     with_content: bool,
     /// Leave out subjects and letters, also where they are still kept.
@@ -73,12 +78,13 @@ impl Export {
         let config = self.config.read()?;
         let (name, summary) = block_on(Box::pin(async {
             let gateway = Gateway::open_existing(config).await?;
-            match (self.owner.as_deref(), &self.to) {
-                (Some(owner), _) if owner.contains(['@', '.']) => {
+            match (self.owner.as_deref(), self.mail.as_deref(), &self.to) {
+                (owner, Some(id), _) => Box::pin(self.export_mail(&gateway, owner, id)).await,
+                (Some(owner), ..) if owner.contains(['@', '.']) => {
                     Box::pin(self.export_owner(&gateway, owner)).await
                 }
-                (None, Some(recipient)) => Box::pin(self.export_recipient(&gateway, recipient)).await,
-                (id, _) => Box::pin(self.export_mail(&gateway, id.unwrap_or_default())).await,
+                (None, _, Some(recipient)) => Box::pin(self.export_recipient(&gateway, recipient)).await,
+                (id, ..) => Box::pin(self.export_mail(&gateway, None, id.unwrap_or_default())).await,
             }
         }))?;
         let report = ExportReport { version: JSON_VERSION, exported: summary };
@@ -98,13 +104,7 @@ impl Export {
     ) -> anyhow::Result<(String, ExportSummary)> {
         // The owner need not be a customer any more: a former customer's evidence is still kept.
         let owner = read_owner(owner)?;
-        let filter = MailFilter {
-            recipient: self.to.clone(),
-            created_from: self.from,
-            created_before: self.before,
-            tenure: Some(self.account.ownership_period(gateway, owner.domain()).await?),
-            ..MailFilter::default()
-        };
+        let filter = self.filter(self.account.ownership_period(gateway, owner.domain()).await?);
         self.record(gateway, Action::new("export", &owner)).await?;
         Ok((format!("of {owner}"), export(gateway, &owner, &filter, self.with_content, &self.out).await?))
     }
@@ -114,34 +114,51 @@ impl Export {
         gateway: &Arc<Gateway>,
         to: &Address,
     ) -> anyhow::Result<(String, ExportSummary)> {
-        ensure!(self.account.former.is_none(), "--former needs a customer's address or domain");
-        let mut mails = support::find_newest(&gateway.store, to, u32::MAX).await?;
-        ensure!(!mails.is_empty(), "the gateway has no mail to {to}: check the address");
-        mails.retain(|mail| {
-            parse_time(&mail.created).is_ok_and(|created| {
-                self.from.is_none_or(|from| from <= created)
-                    && self.before.is_none_or(|before| created < before)
-            })
-        });
+        let mut tenure =
+            self.account.ownership_period(gateway, AddressOrDomain::Address(to.clone()).domain()).await?;
+        // A former customer's address still gets mail, as any outsider's does.
+        tenure.closed = self.account.former.and(tenure.closed);
         self.record(gateway, Action::new("export", to)).await?;
-        let exchanges: Vec<_> = mails.into_iter().map(|mail| mail.exchange).collect();
-        Ok((format!("to {to}"), export_mails(gateway, &exchanges, self.with_content, &self.out).await?))
+        Ok((
+            format!("of {to}"),
+            export_to(gateway, to, &self.filter(tenure), self.with_content, &self.out).await?,
+        ))
     }
 
-    async fn export_mail(&self, gateway: &Arc<Gateway>, id: &str) -> anyhow::Result<(String, ExportSummary)> {
+    async fn export_mail(
+        &self,
+        gateway: &Arc<Gateway>,
+        owner: Option<&str>,
+        id: &str,
+    ) -> anyhow::Result<(String, ExportSummary)> {
         ensure!(
-            self.to.is_none() && self.from.or(self.before).is_none() && self.account.former.is_none(),
-            "the export of one mail takes no --to, --from, --before or --former"
+            self.to.is_none() && self.from.or(self.before).is_none(),
+            "the export of one mail takes no --to, --from or --before: put the party's address before its number"
         );
+        ensure!(owner.is_some() || self.account.former.is_none(), "--former needs an address or a domain");
+        let owner = owner.map(read_owner).transpose()?;
         let mail = support::show(&gateway.store, id).await?.with_context(|| {
-            format!(
-                "{id:?} is no address or domain, and no mail's id, exchange or number: see \
-                 `fairpost-gateway mail find`"
-            )
+            format!("no mail has the id, exchange or number {id:?}: `fairpost-gateway mail find ADDRESS` lists them")
         })?;
-        self.record(gateway, support::action("export", id, Some(&mail))).await?;
-        let name = format!("from {} to {}", mail.from, mail.to);
-        Ok((name, export_mails(gateway, &[mail.exchange], self.with_content, &self.out).await?))
+        let party = match &owner {
+            Some(owner) => Some((owner, self.account.ownership_period(gateway, owner.domain()).await?)),
+            None => None,
+        };
+        // The journal shows whose side was handed out.
+        let action = support::action("export", id, Some(&mail));
+        self.record(gateway, owner.iter().fold(action, |action, owner| action.flag(owner, true))).await?;
+        let name = format!("of {}", owner.as_ref().map_or(mail.to, ToString::to_string));
+        Ok((name, export_mail(gateway, party, &mail.exchange, self.with_content, &self.out).await?))
+    }
+
+    fn filter(&self, tenure: Tenure) -> MailFilter {
+        MailFilter {
+            recipient: self.to.clone(),
+            created_from: self.from,
+            created_before: self.before,
+            tenure: Some(tenure),
+            ..MailFilter::default()
+        }
     }
 
     async fn record(&self, gateway: &Gateway, action: Action) -> anyhow::Result<()> {

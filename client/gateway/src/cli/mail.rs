@@ -18,17 +18,18 @@ use super::output::{OutputFormat, print};
 use super::{ConfigArgs, Exit, OwnerArgs, block_on};
 
 const JSON_VERSION: u32 = 1;
+const MAX_LISTED: u32 = 100;
 
 /// Help a recipient or a sender with a mail, or hold or erase one.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
-    /// Show the newest hundred mails to a recipient, each with its history.
+    /// Show the newest hundred mails from or to an address, each with its history.
     #[command(after_help = "Example:\n  fairpost-gateway mail find ben@example.net")]
     Find {
         #[command(flatten)]
         config: ConfigArgs,
-        /// The recipient's address, in any letter case.
-        recipient: String,
+        /// The sender's or the recipient's address, in any letter case.
+        address: String,
         /// Show all of them, as for a request for access to personal data.
         #[arg(long)]
         all: bool,
@@ -100,7 +101,7 @@ impl OneMail {
     async fn find(&self, store: &Store) -> anyhow::Result<SupportMail> {
         support::show(store, &self.id).await?.with_context(|| {
             format!(
-                "no mail has the id, exchange or number {:?}: `fairpost-gateway mail find RECIPIENT` lists them",
+                "no mail has the id, exchange or number {:?}: `fairpost-gateway mail find ADDRESS` lists them",
                 self.id
             )
         })
@@ -148,14 +149,13 @@ impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         block_on(Box::pin(async {
             match self {
-                Self::Find { config, recipient, all, form: output_format } => {
-                    let (store, recipient) = (open_store(&config).await?, address::read(&recipient)?);
-                    Action::new("mail find", &recipient).flag("--all", all).record(store.database()).await?;
-                    let mails = if all {
-                        support::find_newest(&store, &recipient, u32::MAX).await?
-                    } else {
-                        support::find(&store, &recipient).await?
-                    };
+                Self::Find { config, address, all, form: output_format } => {
+                    let (store, address) = (open_store(&config).await?, address::read(&address)?);
+                    Action::new("mail find", &address).flag("--all", all).record(store.database()).await?;
+                    let (limit, mut mails) = (if all { u32::MAX } else { MAX_LISTED }, Vec::new());
+                    for exchange in store.exchanges_from_or_to(&address, limit).await? {
+                        mails.extend(support::show(&store, &exchange).await?);
+                    }
                     print_mails(output_format, &mails)
                 }
                 Self::Show { mail: OneMail { config, id }, form: output_format } => {
@@ -232,7 +232,7 @@ pub(super) async fn open_store_with_dry_run(config: &ConfigArgs, is_dry_run: boo
 
 fn print_mails(output_format: OutputFormat, mails: &[SupportMail]) -> anyhow::Result<()> {
     output_format.print(&serde_json::json!({"version": JSON_VERSION, "mails": mails}), |_| match mails {
-        [] => "No mail to this address was found.\n".to_owned(),
+        [] => "No mail from or to this address was found.\n".to_owned(),
         _ => mails.iter().map(render_mail).collect::<Vec<_>>().join("\n"),
     })
 }

@@ -301,7 +301,11 @@ portal-evidence-certificate-without-content = Nachweis ohne das Schreiben (PDF)
 portal-evidence-certificate-without-content-hint =
     Belegt nur das Ergebnis und seinen Zeitpunkt. Zur Weitergabe geeignet.
 portal-evidence-posting-certificate = Einlieferungsbeleg (PDF)
-portal-evidence-posting-certificate-hint = Belegt, wann Ihr signiertes Einschreiben spätestens vorlag.
+portal-evidence-posting-certificate-hint =
+    Belegt, wann Ihr signiertes Einschreiben spätestens vorlag, ohne den Inhalt zu zeigen. Zur Weitergabe geeignet.
+portal-evidence-posting-certificate-with-letter = Einlieferungsbeleg mit dem Schreiben (PDF)
+portal-evidence-posting-certificate-with-letter-hint =
+    Belegt auch den Inhalt. Nehmen Sie ihn zu Ihren Akten. Wer diese Datei hat, kann das Schreiben lesen.
 portal-evidence-translated = Auf { $language } herunterladen
 portal-evidence-untranslatable =
     Wir können diesen Nachweis nicht mehr in einer anderen Sprache ausstellen. Bitte laden Sie das Original auf der

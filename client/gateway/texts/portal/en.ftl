@@ -264,7 +264,11 @@ portal-evidence-letter-hint =
 portal-evidence-certificate-without-content = Certificate without the letter (PDF)
 portal-evidence-certificate-without-content-hint = Proves only the outcome and its time. Use it for passing on.
 portal-evidence-posting-certificate = Proof of posting (PDF)
-portal-evidence-posting-certificate-hint = Proves by when your signed mail existed.
+portal-evidence-posting-certificate-hint =
+    Proves by when your signed mail existed, and shows nothing of the letter. Use it for passing on.
+portal-evidence-posting-certificate-with-letter = Proof of posting with the letter (PDF)
+portal-evidence-posting-certificate-with-letter-hint =
+    Also proves what you wrote. Keep it with your records. Anyone with this file can read the letter.
 portal-evidence-translated = Download in { $language }
 portal-evidence-untranslatable =
     We can no longer issue this certificate in another language. Please download the original from the mail's page.

@@ -277,7 +277,11 @@ portal-evidence-certificate-without-content = Certificado sin la carta (PDF)
 portal-evidence-certificate-without-content-hint =
     Solo acredita el resultado y su fecha. Úselo para entregarlo a terceros.
 portal-evidence-posting-certificate = Prueba de envío (PDF)
-portal-evidence-posting-certificate-hint = Acredita en qué momento existía ya su correo firmado.
+portal-evidence-posting-certificate-hint =
+    Acredita en qué momento existía ya su correo firmado, sin mostrar el contenido. Puede entregarla a terceros.
+portal-evidence-posting-certificate-with-letter = Prueba de envío con la carta (PDF)
+portal-evidence-posting-certificate-with-letter-hint =
+    Acredita también el contenido. Consérvela en su archivo. Quien tenga este archivo puede leer la carta.
 portal-evidence-translated = Descargar en su idioma ({ $language })
 portal-evidence-untranslatable =
     Ya no podemos emitir este certificado en otro idioma. Descargue el original desde la página del correo.

@@ -290,7 +290,11 @@ portal-evidence-letter-hint =
 portal-evidence-certificate-without-content = Attestation sans le courrier (PDF)
 portal-evidence-certificate-without-content-hint = Ne prouve que l'issue et sa date. À utiliser pour la transmettre.
 portal-evidence-posting-certificate = Preuve de dépôt (PDF)
-portal-evidence-posting-certificate-hint = Prouve à quelle date votre courrier signé existait déjà.
+portal-evidence-posting-certificate-hint =
+    Prouve à quelle date votre courrier signé existait déjà, sans en montrer le contenu. Vous pouvez la transmettre.
+portal-evidence-posting-certificate-with-letter = Preuve de dépôt avec le courrier (PDF)
+portal-evidence-posting-certificate-with-letter-hint =
+    Prouve aussi le contenu. Conservez-la dans vos dossiers. Quiconque détient ce fichier peut lire le courrier.
 portal-evidence-translated = Télécharger dans votre langue ({ $language })
 portal-evidence-untranslatable =
     Nous ne pouvons plus établir cette attestation dans une autre langue. Veuillez télécharger l'original sur la page du

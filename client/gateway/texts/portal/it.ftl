@@ -277,7 +277,11 @@ portal-evidence-letter-hint =
 portal-evidence-certificate-without-content = Certificato senza la lettera (PDF)
 portal-evidence-certificate-without-content-hint = Prova solo l'esito e la sua data. Lo usi per inoltrarlo.
 portal-evidence-posting-certificate = Prova di invio (PDF)
-portal-evidence-posting-certificate-hint = Prova entro quando esisteva la sua raccomandata firmata.
+portal-evidence-posting-certificate-hint =
+    Prova entro quando esisteva la sua raccomandata firmata, senza mostrarne il contenuto. Può inoltrarla.
+portal-evidence-posting-certificate-with-letter = Prova di invio con la lettera (PDF)
+portal-evidence-posting-certificate-with-letter-hint =
+    Prova anche il contenuto. La conservi nel suo archivio. Chi ha questo file può leggere la lettera.
 portal-evidence-translated = Scarica nella sua lingua ({ $language })
 portal-evidence-untranslatable =
     Non possiamo più emettere questo certificato in un'altra lingua. Scarichi l'originale dalla pagina della lettera.

@@ -1,18 +1,61 @@
-//! Exports a received mail: what its recipient's key would get, and no more.
+//! Exports a mail's recipient's side: what his page would give him without a second factor, and no more.
 
 use anyhow::Context as _;
-use fairpost::Proof;
+use fairpost::{Proof, Verdict};
 
-use super::{Export, Files, PROOF_FILE, create_index, directory_name};
+use super::{CERTIFICATE_FILE, Export, Files, PROOF_FILE, create_index, directory_name};
 use crate::common::concurrently;
 use crate::delivery::answer::{RecipientAgent, documents};
 use crate::delivery::evidence::{self, inbound};
-use crate::model::{ReceivedMail, ReceivedObject, spreadsheet_cell};
+use crate::delivery::gateway::Gateway;
+use crate::delivery::received::enter_unchecked_among;
+use crate::model::{ReceivedMail, ReceivedObject, ReceivedStage, Stage, TimelineEventKind, spreadsheet_cell};
 use crate::storage::files::SpooledBuffer;
 
 pub(super) const DIRECTORY: &str = "received";
 const COLUMNS: [&str; 9] =
     ["id", "from", "to", "stage", "submitted", "deadline", "decided", "directory", "files"];
+
+/// A mail as its recipient has it: a customer's entry in his register, or else what the link leads to. `None` if he has
+/// neither, or was never invited.
+pub(super) async fn recipient_side(
+    gateway: &Gateway,
+    exchange: &str,
+) -> anyhow::Result<Option<ReceivedMail>> {
+    let store = &gateway.store;
+    enter_unchecked_among(gateway, &[exchange.to_owned()]).await?;
+    if let Some(entry) = store.received(exchange).await? {
+        return Ok(Some(entry));
+    }
+    let (Some(mail), Some(delivery)) =
+        (store.mail_by_exchange(exchange).await?, store.delivery_by_exchange(exchange).await?)
+    else {
+        return Ok(None);
+    };
+    if !matches!(mail.stage, Stage::Sent | Stage::Accepted | Stage::Refused) {
+        let timeline = store.timeline_without_outages(exchange).await?;
+        if !timeline.iter().any(|entry| entry.step == TimelineEventKind::Invited) {
+            return Ok(None);
+        }
+    }
+    let recorded_stage = match mail.stage {
+        Stage::Sealed | Stage::Sent if mail.undecidable_since().is_some() => ReceivedStage::Unknown,
+        Stage::Sealed | Stage::Sent => ReceivedStage::Open,
+        Stage::Accepted => ReceivedStage::ACCEPTED,
+        Stage::Refused => ReceivedStage::Decided(Verdict::Refused),
+        Stage::Expired => ReceivedStage::Decided(Verdict::Expired),
+        Stage::Withdrawn | Stage::Undeliverable => ReceivedStage::Decided(Verdict::Withdrawn),
+    };
+    // An archived mail no longer says whether it had a second factor.
+    let is_guarded = mail.options.needs_one_time_key() || mail.is_archived;
+    Ok(Some(ReceivedMail {
+        protocol: mail.protocol,
+        recorded_stage,
+        decided: mail.decided,
+        pickup_verdict: delivery.token.as_ref().and(delivery.verdict).and_then(Verdict::from_code),
+        ..ReceivedMail::of_pickup(&delivery, is_guarded)
+    }))
+}
 
 impl Export<'_> {
     pub(super) async fn add_received(&mut self, mails: &[ReceivedMail]) -> anyhow::Result<()> {
@@ -64,12 +107,12 @@ impl Export<'_> {
 
 async fn letter(agent: &RecipientAgent, mail: &ReceivedMail) -> Files {
     let letter = Box::pin(documents::received_letter(agent, mail)).await;
-    vec![("letter.eml", letter.map(|letter| letter.map(Into::into)).map_err(Into::into))]
+    vec![("letter.eml".into(), letter.map(|letter| letter.map(Into::into)).map_err(Into::into))]
 }
 
 async fn files(agent: &RecipientAgent, mail: &ReceivedMail, includes_content: bool) -> Files {
     let json = serde_json::to_vec(&ReceivedObject::new(mail)).map(|json| Some(json.into()));
-    let mut files: Files = vec![("mail.json", json.map_err(Into::into))];
+    let mut files: Files = vec![("mail.json".into(), json.map_err(Into::into))];
     if !mail.withholds_certificate() {
         let is_proved = mail.decided.is_some() || mail.pickup_verdict.is_some();
         let require_file = |file: anyhow::Result<Option<SpooledBuffer>>| match file? {
@@ -77,10 +120,10 @@ async fn files(agent: &RecipientAgent, mail: &ReceivedMail, includes_content: bo
             file => file.context("the gateway has no proof of the outcome, or not yet").map(Some),
         };
         let certificate = Box::pin(documents::received_certificate(agent, mail, includes_content)).await;
-        files.push(("certificate.pdf", require_file(certificate)));
+        files.push((CERTIFICATE_FILE.into(), require_file(certificate)));
         let proof = inbound::stored_proof(&agent.gateway, &mail.exchange).await;
         let without_key = |proof| Proof { disclosure: None, ..proof }.to_bytes().into();
-        files.push((PROOF_FILE, require_file(proof.map(|proof| proof.map(without_key)))));
+        files.push((PROOF_FILE.into(), require_file(proof.map(|proof| proof.map(without_key)))));
     }
     files
 }

@@ -2,7 +2,8 @@
 //!
 //! | certificate | contains | retention |
 //! |---|---|---|
-//! | of posting | the proof of posting, and for the sender's first notification the opening | not stored |
+//! | of posting | the proof of posting, the reference, and the opening or its hashes | not stored |
+//! | of posting, without content | the proof of posting | not stored |
 //! | full | both proofs, the timeline, and the letter: the sealed mail if accepted, else the opening | `keep_days` |
 //! | of an archived mail | both proofs, the timeline, and the hashes of the letter and its attachments | not stored |
 //! | without content | both proofs and the timeline, but not the key of a CMP2 mail | `evidence.keep_days` |
@@ -13,6 +14,8 @@
 //!   again when it is next needed.
 //! - A recipient gets the full certificate only if the verdict is *Released*, and otherwise the one without content.
 //! - A sender's certificate proves the letter, or names the second file that does (`portal::tests::every_outcome`).
+//! - A file with an unaccepted letter says so in its name, and a certificate without content has nothing private
+//!   (`portal::tests::passing_on`).
 
 mod answer_record;
 mod certificate_pdf;
@@ -44,6 +47,16 @@ pub(crate) use origin::ProofOrigin;
 /// A larger opening is not put into a certificate of posting, which is made again for each request.
 const MAX_OPENING_IN_POSTING: u64 = 4 << 20;
 
+/// `name`, after a warning if the file discloses a letter. As a prefix, that leaves `*certificate.pdf` matching.
+fn name_with_warning(name: &str, discloses_letter: bool) -> String {
+    if discloses_letter { format!("discloses-letter_{name}") } else { name.to_owned() }
+}
+
+/// The name of a sender's file that has the mail's letter: `name`, after a warning unless the letter was accepted.
+pub(crate) fn letter_file_name(mail: &Mail, name: &str) -> String {
+    name_with_warning(name, mail.stage != Stage::Accepted)
+}
+
 /// A delivery certificate for the sender.
 pub(crate) struct SenderCertificate {
     pub(crate) pdf: SpooledBuffer,
@@ -52,9 +65,8 @@ pub(crate) struct SenderCertificate {
 }
 
 impl SenderCertificate {
-    /// `name`, after a warning if the file discloses the letter. As a prefix, that leaves `*certificate.pdf` matching.
     pub(crate) fn file_name(&self, name: &str) -> String {
-        if self.discloses_letter { format!("discloses-letter_{name}") } else { name.to_owned() }
+        name_with_warning(name, self.discloses_letter)
     }
 
     /// A stored certificate whose mail is unknown.
@@ -93,26 +105,36 @@ pub(crate) struct ProofOfPostingPdf {
     pub(crate) has_opening: bool,
 }
 
-/// Generates a mail's certificate of posting; `None` without a proof of posting. The opening is embedded if it is
-/// requested, still stored and small enough.
+impl ProofOfPostingPdf {
+    pub(crate) fn file_name(&self, mail: &Mail, name: &str) -> String {
+        if self.has_opening { letter_file_name(mail, name) } else { name.to_owned() }
+    }
+}
+
+/// Whether an opening is small enough to be put into a certificate of posting.
+pub(crate) fn can_embed_in_posting(opening: &SpooledBuffer) -> bool {
+    opening.size().is_ok_and(|size| size <= MAX_OPENING_IN_POSTING)
+}
+
+/// Generates a mail's certificate of posting; `None` without a proof of posting. With content, it embeds the opening
+/// if that is still stored and small enough. Without, it has no subject, reference or hash either.
 pub(crate) async fn posting_certificate(
     gateway: &Gateway,
     mail: &Mail,
-    with_opening: bool,
+    includes_content: bool,
 ) -> anyhow::Result<Option<ProofOfPostingPdf>> {
     let details = CertifiedMailDetails::of_mail(mail);
     let Some(posting) = load_posting_proof(gateway, &details).await? else { return Ok(None) };
     let opening =
-        if with_opening { gateway.store.files().read_intact(&mail.opening_file()).await? } else { None };
-    let opening = opening.filter(|file| file.size().is_ok_and(|size| size <= MAX_OPENING_IN_POSTING));
+        if includes_content { gateway.store.files().read_intact(&mail.opening_file()).await? } else { None };
+    let opening = opening.filter(can_embed_in_posting);
     let has_opening = opening.is_some();
     let mut inputs =
         DeliveryCertificateInputs { posting: Some(posting), opening, ..DeliveryCertificateInputs::default() };
-    if with_opening {
+    if includes_content {
         statements::describe_mail(mail, &mut inputs);
+        inputs.provider_statements.extend(mail.options.reference.clone().map(Statement::Reference));
     }
-    // No recipient gets this certificate.
-    inputs.provider_statements.extend(mail.options.reference.clone().map(Statement::Reference));
     let pdf = certificate_pdf::write(gateway, &details, inputs).await?;
     Ok(pdf.map(|pdf| ProofOfPostingPdf { pdf, has_opening }))
 }

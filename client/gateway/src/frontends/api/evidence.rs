@@ -126,7 +126,8 @@ pub(super) async fn posting(
 
 /// Fetch the certificate of posting
 ///
-/// The proof of posting as a PDF. The mail is embedded as long as the opening is kept.
+/// The proof of posting as a PDF. The mail is embedded as long as the opening is kept. Unless it was accepted, the file
+/// name then begins with `discloses-letter`.
 #[utoipa::path(get, path = "/v1/mails/{id}/posting-certificate", operation_id = "get_posting_certificate", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The certificate of posting.", content_type = "application/pdf")))]
@@ -141,14 +142,15 @@ pub(super) async fn posting_certificate(
     let headers = without_unversioned_range(headers);
     let certificate =
         evidence::posting_certificate(&api.gateway, &mail, true).await.map_err(certificate_delayed)?;
-    download(&headers, &mail, certificate.ok_or_else(|| not_ready(&mail))?.pdf.into(), PDF, "posting.pdf")
-        .await
+    let certificate = certificate.ok_or_else(|| not_ready(&mail))?;
+    let name = certificate.file_name(&mail, &format!("{}.posting.pdf", mail.id));
+    http_transfer::download(&headers, &name, PDF, certificate.pdf.into()).await.map_err(Problem::internal)
 }
 
 /// Fetch the opening
 ///
 /// The mail with the salt of its commitment. With any proof of this mail it shows what was written. By default it is
-/// kept for 90 days after the deadline.
+/// kept for 90 days after the deadline. Unless the mail was accepted, the file name begins with `discloses-letter`.
 #[utoipa::path(get, path = "/v1/mails/{id}/opening", operation_id = "get_opening", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The opening.", content_type = "application/octet-stream")))]
@@ -164,7 +166,10 @@ pub(super) async fn opening(
     let opening = read_stored_file(&api, &mail.opening_file())
         .await?
         .ok_or_else(|| Problem::new(Code::NotFound, detail))?;
-    download(&headers, &mail, opening, "application/octet-stream", "opening").await
+    let name = evidence::letter_file_name(&mail, &format!("{}.opening", mail.id));
+    http_transfer::download(&headers, &name, "application/octet-stream", opening)
+        .await
+        .map_err(Problem::internal)
 }
 
 /// For a PDF that is sealed again for each request: a range is safe only if the client names the version that it has.

@@ -6,7 +6,8 @@
 //!
 //! - The index says what a mail lacks. If a later download may have it, so does `INCOMPLETE.txt`.
 //! - Any other failure breaks the download off, so that no part passes for the whole.
-//! - The files that prove an unaccepted letter, and so disclose it, are in a folder of their own.
+//! - The files that prove an unaccepted letter, and so disclose it, are in a folder of their own. The certificate
+//!   that stands for them outside it is for passing on, so its name lacks the reference.
 
 use std::io::Write as _;
 
@@ -156,15 +157,18 @@ impl<'r> MailFiles<'r> {
             self.add_remark("portal-zip-open");
             return Ok(());
         }
-        let pdf = match Box::pin(evidence::certificate(user.gateway(), mail)).await? {
+        let (name, pdf) = match Box::pin(evidence::certificate(user.gateway(), mail)).await? {
             Some(certificate) if certificate.discloses_letter => {
                 self.add_confidential(&certificate.file_name("certificate"), "pdf", certificate.pdf).await?;
                 self.has_letter = true;
-                Box::pin(evidence::certificate_without_content(user.gateway(), mail)).await?
+                let name = documents::name_for_passing_on(user, mail, "certificate-without-content", "pdf");
+                (name, Box::pin(evidence::certificate_without_content(user.gateway(), mail)).await?)
             }
-            certificate => certificate.map(|certificate| certificate.pdf),
+            certificate => {
+                let name = documents::file_name(user, mail, "certificate", "pdf");
+                (name, certificate.map(|certificate| certificate.pdf))
+            }
         };
-        let name = documents::file_name(user, mail, "certificate", "pdf");
         self.files
             .push((name.clone(), ZipEntry::read(pdf.context("its proof is missing or damaged")?).await?));
         self.certificate_name = name;
@@ -219,12 +223,13 @@ impl<'r> MailFiles<'r> {
         // Add the opening even if sealing the PDF has failed: it proves the letter with any certificate.
         if !matches!(&posting, Ok(Some(posting)) if posting.has_opening) {
             let opening = files.read_intact(&mail.opening_file()).await?.context("its opening is damaged")?;
-            self.add_confidential("opening", "opening", opening).await?;
+            self.add_confidential(&evidence::letter_file_name(mail, "opening"), "opening", opening).await?;
         }
         if let Some(posting) = posting? {
+            let kind = posting.file_name(mail, "posting");
             // Spooled, since it waits for a client that may be slow.
             let pdf = spawn_blocking(move || SpooledBuffer::of(posting.pdf.as_slice())).await??;
-            self.add_confidential("posting", "pdf", pdf).await?;
+            self.add_confidential(&kind, "pdf", pdf).await?;
         } else {
             ensure!(!is_pending && mail.posted.is_none(), "its proof of posting is not ready");
             self.add_remark("portal-zip-no-posting");

@@ -20,6 +20,7 @@ const BINARY: &str = "application/octet-stream";
 pub(super) struct Documents {
     has_proof_of_posting: bool,
     has_opening: bool,
+    can_embed_letter_in_posting: bool,
     /// The kind of file that has the letter, if that is too large for the certificate.
     separate_letter: Option<&'static str>,
     pub(super) has_readable_content: bool,
@@ -38,14 +39,17 @@ impl Documents {
         // A file that can't be read now has not been deleted.
         let opening = store.files().read(&mail.opening_file()).await;
         let has_opening = !mail.is_archived && !matches!(opening, Ok(None));
+        let opening = opening.unwrap_or_default();
         let is_too_large = |file: Option<&SpooledBuffer>| file.is_some_and(|file| !evidence::can_embed(file));
         let separate_letter = match mail.stage {
             Stage::Accepted => is_too_large(sealed.as_ref()).then_some("sealed"),
-            _ => is_too_large(opening.unwrap_or_default().as_ref()).then_some("opening"),
+            _ => is_too_large(opening.as_ref()).then_some("opening"),
         };
         Ok(Self {
             has_proof_of_posting,
             has_opening,
+            can_embed_letter_in_posting: has_opening
+                && opening.as_ref().is_none_or(evidence::can_embed_in_posting),
             separate_letter,
             has_readable_content: has_opening || sealed.is_some(),
         })
@@ -72,6 +76,11 @@ impl Documents {
             ("certificate", certificate_hint, has_ended),
             ("certificate-without-content", "portal-evidence-certificate-without-content-hint", has_ended),
             ("posting-certificate", "portal-evidence-posting-certificate-hint", self.has_proof_of_posting),
+            (
+                "posting-certificate-with-letter",
+                "portal-evidence-posting-certificate-with-letter-hint",
+                self.has_proof_of_posting && self.can_embed_letter_in_posting,
+            ),
         ];
         let technical_files = [
             ("proof", has_ended),
@@ -159,10 +168,15 @@ fn future_date(user: &User, end: Timestamp) -> Option<String> {
     (user.now < end).then(|| user.texts.last_whole_day(user.now, end))
 }
 
+/// The name of a file for the sender's own records, which begins with her reference.
 pub(super) fn file_name(user: &User, mail: &Mail, kind: &str, extension: &str) -> String {
+    reference::file_name(mail, &name_for_passing_on(user, mail, kind, extension))
+}
+
+/// A name with nothing that the recipient does not know.
+pub(super) fn name_for_passing_on(user: &User, mail: &Mail, kind: &str, extension: &str) -> String {
     let day = user.local_time(mail.created).date();
-    let number = reference::mail_number(&mail.exchange);
-    reference::file_name(mail, &format!("{kind}-{day}-{number}.{extension}"))
+    format!("{kind}-{day}-{}.{extension}", reference::mail_number(&mail.exchange))
 }
 
 /// Whether `Task::Post` has yet to fetch the proof of posting from the cluster.
@@ -182,9 +196,11 @@ pub(super) async fn download(
         tracing::warn!("cannot create a delivery certificate now: {error:#}");
         Failure::NotReady
     };
-    let mut label = language.as_ref().map_or_else(|| kind.clone(), |code| format!("{kind}-{code}"));
+    let mut label = kind.clone();
     let (content, media_type, extension) = match kind.as_str() {
-        "posting" | "posting-certificate" if is_posting_pending(&user, &mail).await? => {
+        "posting" | "posting-certificate" | "posting-certificate-with-letter"
+            if is_posting_pending(&user, &mail).await? =>
+        {
             return Err(Failure::NotReady);
         }
         "certificate" => {
@@ -208,17 +224,31 @@ pub(super) async fn download(
             let pdf = Box::pin(evidence::certificate_without_content(gateway, &mail)).await;
             (pdf.map_err(not_ready)?, PDF, "pdf")
         }
-        "posting-certificate" => {
-            let certificate =
-                Box::pin(evidence::posting_certificate(gateway, &mail, true)).await.map_err(not_ready)?;
-            (certificate.map(|certificate| certificate.pdf.into()), PDF, "pdf")
+        "posting-certificate" | "posting-certificate-with-letter" => {
+            let includes_content = kind.ends_with("-with-letter");
+            let certificate = Box::pin(evidence::posting_certificate(gateway, &mail, includes_content)).await;
+            let certificate = certificate.map_err(not_ready)?.ok_or(Failure::NotFound)?;
+            label = match includes_content {
+                true => certificate.file_name(&mail, "posting-certificate"),
+                false => "posting-certificate-without-content".to_owned(),
+            };
+            (Some(certificate.pdf.into()), PDF, "pdf")
         }
         "posting" => (user.store().posting_proof(&mail.exchange).await?.map(Into::into), BINARY, "posting"),
         "proof" => (evidence::proof(gateway, &mail).await?, BINARY, "proof"),
-        "opening" => (files.read(&mail.opening_file()).await?, BINARY, "opening"),
+        "opening" => {
+            label = evidence::letter_file_name(&mail, &label);
+            (files.read(&mail.opening_file()).await?, BINARY, "opening")
+        }
         "sealed" => (files.read(&mail.sealed_file()).await?, BINARY, "fairpost"),
         _ => return Err(Failure::NotFound),
     };
-    let name = file_name(&user, &mail, &label, extension);
+    label.extend(language.map(|code| format!("-{code}")));
+    let name = match kind.as_str() {
+        "certificate-without-content" | "posting-certificate" => {
+            name_for_passing_on(&user, &mail, &label, extension)
+        }
+        _ => file_name(&user, &mail, &label, extension),
+    };
     Ok(http_transfer::download(&user.headers, &name, media_type, content.ok_or(Failure::NotFound)?).await?)
 }

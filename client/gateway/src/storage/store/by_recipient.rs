@@ -1,4 +1,4 @@
-//! Finds mails by their recipient, in any letter case, whoever sent them.
+//! Finds mails by one party's address, in any letter case, whoever the other party is.
 
 use fairpost::{Address, Timestamp, Verdict};
 use sqlx::AssertSqlSafe;
@@ -10,12 +10,30 @@ use crate::model::MailForPickup;
 impl Store {
     /// The exchanges of customers' and other providers' mails to this address, the newest first.
     pub(crate) async fn exchanges_to(&self, recipient: &Address, limit: u32) -> Result<Vec<String>> {
-        let query = "SELECT exchange, created FROM mails WHERE lower(recipient) = $1 UNION \
-                     SELECT exchange, created FROM deliveries WHERE lower(recipient) = $1 UNION \
-                     SELECT exchange, created FROM received_mails WHERE lower(recipient) = $1 \
-                     ORDER BY created DESC, exchange LIMIT $2";
-        let query = sqlx::query(query).bind(recipient.as_str().to_ascii_lowercase()).bind(i64::from(limit));
-        self.database.fetch_all(query).await?.iter().map(|row| row.try_get("exchange")).collect()
+        self.exchanges_where("lower(recipient) = $1", recipient, limit).await
+    }
+
+    /// The exchanges of all mails from or to this address, customer or not, the newest first.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn exchanges_from_or_to(&self, address: &Address, limit: u32) -> Result<Vec<String>> {
+        self.exchanges_where("lower(sender) = $1 OR lower(recipient) = $1", address, limit).await
+    }
+
+    async fn exchanges_where(
+        &self,
+        condition: &'static str,
+        address: &Address,
+        limit: u32,
+    ) -> Result<Vec<String>> {
+        let selects = ["mails", "deliveries", "received_mails"]
+            .map(|table| format!("SELECT exchange, created FROM {table} WHERE {condition}"));
+        let query = format!("{} ORDER BY created DESC, exchange LIMIT $2", selects.join(" UNION "));
+        let query = sqlx::query(AssertSqlSafe(query.as_str())).bind(address.as_str().to_ascii_lowercase());
+        let rows = self.database.fetch_all(query.bind(i64::from(limit))).await?;
+        rows.iter().map(|row| row.try_get("exchange")).collect()
     }
 
     /// The mails that this recipient can still accept here, followed by those that he has accepted.

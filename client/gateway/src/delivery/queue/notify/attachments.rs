@@ -82,7 +82,8 @@ pub(super) async fn attach_opening(
         return Ok(false);
     };
     notification.add_paragraph("notify-opening-file");
-    notification.attach(content_proof::FILE_NAME, content_proof::MEDIA_TYPE, opening);
+    let name = evidence::letter_file_name(mail, content_proof::FILE_NAME);
+    notification.attach(&name, content_proof::MEDIA_TYPE, opening);
     notification.has_content = true;
     Ok(true)
 }

@@ -89,6 +89,8 @@ pub(super) fn contents(pdf: &[u8]) -> delivery_certificate::Contents {
     delivery_certificate::read(pdf).unwrap().unwrap()
 }
 
+const OPENING_FILE: &str = "discloses-letter_message.opening";
+
 pub(super) fn days_later(days: u64) -> Timestamp {
     fairpost::now().plus(Span::from_seconds(days * 86_400))
 }
@@ -138,7 +140,7 @@ async fn without_quorum_the_posting_follows_later() {
     perform(&queue.gateway, &task(Stage::Sent), Some(mail.clone())).await.unwrap();
     let first = queue.mails_for("anna@").remove(0);
     assert!(
-        first.text.contains("proof of posting is delayed") && first.files[0].0 == content_proof::FILE_NAME,
+        first.text.contains("proof of posting is delayed") && first.files[0].0 == OPENING_FILE,
         "{}",
         first.text
     );
@@ -185,7 +187,7 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     queue.run_now(Task::NotifyCertificate { mail: mail.id.clone() }).await;
     assert!(queue.mails_for("anna@").is_empty());
     assert_eq!(cleanup::remove_old(&queue.gateway, days_later(200)).await.unwrap(), 0);
-    assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [content_proof::FILE_NAME]);
+    assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [OPENING_FILE]);
     assert!(stored_file(&queue.gateway, &mail.certificate_file()).await.is_none());
     let unsealed = evidence::certificate_without_content(&queue.gateway, &queue.reload(&mail).await).await;
     assert!(unsealed.err().unwrap().is::<evidence::SealUnavailable>(), "this must not delay archiving");
@@ -291,7 +293,8 @@ async fn evidence_outlasts_content_and_is_exported() {
         (subject.as_str(), files.as_str()),
         (
             "'=1+1;'@SUM(A1)",
-            "posting.cbor mail.json discloses-letter_certificate.pdf certificate.pdf proof.cbor message.opening"
+            "posting.cbor mail.json discloses-letter_certificate.pdf certificate.pdf proof.cbor \
+             discloses-letter_message.opening"
         )
     );
 

@@ -20,6 +20,7 @@ mod register;
 mod repetition;
 mod retries;
 mod returning;
+mod sides;
 mod single_letters;
 mod slips;
 mod slow_services;

@@ -157,9 +157,11 @@ async fn an_export_can_have_one_letter() {
         "UPDATE deliveries SET has_mail = 0; DELETE FROM received_mails WHERE exchange = '{inbound}'"
     );
     gateway.store.execute_sql(&unregister).await;
-    for (id, expected) in [(sent.exchange, (1, 0)), (inbound, (0, 1))] {
-        let (out, exchanges) = (directory(&id), [id]);
-        let summary = Box::pin(export::export_mails(gateway, &exchanges, true, &out)).await.unwrap();
+    let (anna, tenure) =
+        (read_owner(ANNA).unwrap(), gateway.store.ownership_period("example.org", 0).await.unwrap());
+    for (id, party, expected) in [(sent.exchange, Some((&anna, tenure)), (1, 0)), (inbound, None, (0, 1))] {
+        let summary =
+            Box::pin(export::export_mail(gateway, party, &id, true, &directory(&id))).await.unwrap();
         assert_eq!(((summary.mails, summary.received_mails), summary.missing_files), (expected, vec![]));
     }
     assert_eq!(gateway.store.unchecked_deliveries().await.unwrap().len(), 1, "no other mail is read");

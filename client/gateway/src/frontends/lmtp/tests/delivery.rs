@@ -153,7 +153,7 @@ async fn openings_are_mailed_up_to_the_smtp_limit() {
     stack.await_task(notify.clone()).await;
     stack.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
     stack.gateway.store.make_due_now(&notify).await.unwrap();
-    assert_eq!(stack.await_mail("message.opening").await.files, ["message.opening"]);
+    assert_eq!(stack.await_mail("message.opening").await.files, ["discloses-letter_message.opening"]);
 }
 
 #[tokio::test]

@@ -4,7 +4,15 @@ use super::fixture::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, PortalGateway, 
 use crate::frontends::portal::private_routes;
 use crate::model::{Stage, Task};
 
-const EVIDENCE: [&str; 6] = ["certificate", "posting-certificate", "opening", "proof", "posting", "sealed"];
+const EVIDENCE: [&str; 7] = [
+    "certificate",
+    "posting-certificate",
+    "posting-certificate-with-letter",
+    "opening",
+    "proof",
+    "posting",
+    "sealed",
+];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn routes_serve_only_the_sender_and_her_managers() {

@@ -154,9 +154,12 @@ async fn the_reference_reaches_the_sender_alone() {
                 .starts_with("KP-2026-114-Müller_")
         );
     }
-    let posting = anna.get(&format!("{path}/evidence/posting-certificate")).await;
+    let posting = anna.get(&format!("{path}/evidence/posting-certificate-with-letter")).await;
     assert!(
-        posting.headers["content-disposition"].to_str().unwrap().contains("KP-2026-114-M%C3%BCller_posting")
+        posting.headers["content-disposition"]
+            .to_str()
+            .unwrap()
+            .contains("KP-2026-114-M%C3%BCller_discloses-letter_posting")
     );
     assert!(pdf_text(&posting.bytes).contains(REFERENCE));
 
@@ -215,7 +218,13 @@ async fn the_zip_file_accounts_for_every_mail() {
     let mut files = download().await;
     let index = String::from_utf8(files.remove("index.csv").unwrap()).unwrap();
     let (name, pdf) = files.pop_first().unwrap();
-    assert!(files.pop_last().unwrap().0.starts_with("vertraulich-mit-Briefinhalt/A-B-7_posting-"));
+    assert!(
+        files
+            .pop_last()
+            .unwrap()
+            .0
+            .starts_with("vertraulich-mit-Briefinhalt/A-B-7_discloses-letter_posting-")
+    );
     assert!(files.is_empty() && name.starts_with("A-B-7_certificate-"), "{name}");
     assert!(pdf == manager.get(&format!("{path}/evidence/certificate")).await.bytes);
     assert_eq!(index.lines().count(), 3);

@@ -14,6 +14,7 @@ mod letters;
 mod listing;
 mod mailing;
 mod notices;
+mod passing_on;
 mod sending;
 mod signing_in;
 mod stale_pages;

@@ -38,9 +38,12 @@ async fn summaries_replace_the_notifications() {
     Box::pin(cleanup::remove_old(&portal.gateway, end)).await.unwrap();
     let files =
         unpack_zip(&portal.log_in(ANNA).await.get(&format!("{path}/certificates.zip")).await.bytes, 0);
-    for start in
-        ["Flat-1_certificate", "Flat-2_certificate", "confidential-discloses-letters/Flat-2_", "mailing.csv"]
-    {
+    for start in [
+        "Flat-1_certificate",
+        "certificate-without-content-",
+        "confidential-discloses-letters/Flat-2_",
+        "mailing.csv",
+    ] {
         assert!(files.keys().any(|name| name.starts_with(start)), "{start}: {:?}", files.keys());
     }
     assert_eq!(portal.stored_draft_files(), 0);
