@@ -18,12 +18,16 @@ use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::threshold_signing::{KeyShare, Message, Token};
 
+use crate::common::concurrently;
 use crate::config::Config;
 use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
 use crate::delivery::gateway::Gateway;
+use crate::model::custody::{MailFile, Period, Periods};
 use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, TaskOutcome};
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::Store;
+use crate::storage::store::custody::Candidates;
+use crate::storage::store::purge::Occasion;
 
 pub(crate) const PNG: &[u8] = include_bytes!("admin/demo/logo.png");
 
@@ -169,7 +173,71 @@ impl Gateway {
     }
 }
 
+impl Mail {
+    pub(crate) fn sealed_file(&self) -> String {
+        MailFile::Sealed.name(&self.exchange)
+    }
+
+    pub(crate) fn opening_file(&self) -> String {
+        MailFile::Opening.name(&self.exchange)
+    }
+
+    pub(crate) fn proof_file(&self) -> String {
+        MailFile::Proof.name(&self.exchange)
+    }
+
+    pub(crate) fn certificate_file(&self) -> String {
+        MailFile::Certificate.name(&self.exchange)
+    }
+
+    pub(crate) fn evidence_file(&self) -> String {
+        MailFile::Evidence.name(&self.exchange)
+    }
+
+    /// The names of all files that it can have.
+    pub(crate) fn files(&self) -> Vec<String> {
+        MailFile::ALL.iter().map(|file| file.name(&self.exchange)).collect()
+    }
+}
+
+/// The occasion of a cleanup at `now`, with these periods for content and evidence.
+pub(crate) fn retention_at(now: Timestamp, content_days: u32, evidence_days: u32) -> Occasion {
+    let [content, evidence] =
+        [content_days, evidence_days].map(|days| Some(Period { days, reduction: None }));
+    Occasion::Retention {
+        periods: Periods { content, evidence, opening_days: None },
+        now,
+        keeps_reference: false,
+    }
+}
+
 impl Store {
+    /// Removes the mails whose deadline was before `cutoff`, with their evidence, and returns their number.
+    pub(crate) async fn remove_old(&self, cutoff: Timestamp) -> anyhow::Result<usize> {
+        let occasion @ Occasion::Retention { periods, .. } = retention_at(cutoff, 0, 0) else {
+            unreachable!()
+        };
+        let mut count = 0;
+        for mut candidates in Candidates::past_retention(periods, cutoff) {
+            while let Some(exchanges) = self.database().next_batch(&mut candidates).await? {
+                let counts =
+                    concurrently::try_map(&exchanges, |exchange| self.purge(exchange, occasion)).await?;
+                count += counts.iter().sum::<usize>();
+            }
+        }
+        Ok(count)
+    }
+
+    /// Deletes both parties' content, as the cleanup would in a year.
+    pub(crate) async fn archive(&self, exchange: &str) {
+        let next_year = fairpost::now().plus(Span::from_seconds(365 * 86_400));
+        self.purge(exchange, retention_at(next_year, 0, 3650)).await.unwrap();
+    }
+
+    pub(crate) async fn is_erased(&self, exchange: &str) -> sqlx::Result<bool> {
+        Ok(self.database().custody(exchange).await?.is_erased)
+    }
+
     pub(crate) async fn execute_sql(&self, statements: &str) {
         sqlx::Executor::execute(&*self.database().pool(), sqlx::AssertSqlSafe(statements)).await.unwrap();
     }
@@ -229,11 +297,12 @@ pub(crate) fn stored_mail(id: &str) -> Mail {
         expires: created.plus(Span::from_seconds(86_400)),
         stage: Stage::Sealed,
         decided: None,
-        detail: String::new(),
+        bounce: None,
         posted: None,
         is_archived: false,
         undecidable: None,
         is_link_disabled: false,
+        is_account_closed: false,
         options: MailOptions::default(),
     }
 }

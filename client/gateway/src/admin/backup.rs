@@ -35,8 +35,8 @@ use crate::services::clusters::ClusterPool;
 use crate::services::journal::Action;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::files::{BulkWriter, Files};
-use crate::storage::store::snapshot::FileReference;
-use crate::storage::store::{Database, Store};
+use crate::storage::store::file_audit::FileReference;
+use crate::storage::store::{Database, Store, schema};
 
 const DATABASE_FILE: &str = "gateway.db";
 const BACKUP_TIME_FILE: &str = "taken";
@@ -82,9 +82,21 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
     let partial_path = directory.join(format!("{DATABASE_FILE}.partial"));
     let snapshot = database.snapshot(&partial_path).await?;
     let (from, to) = (Files::open(&config.files()).await?, open_backup_files(directory).await?);
-    let summary = copy_files(&snapshot, &from, &to, Some(&database)).await?;
+    let summary = if snapshot.schema_version().await? == schema::CURRENT {
+        let summary = copy_files(&snapshot, &from, &to, Some(&database)).await?;
+        snapshot.close_snapshot().await?;
+        summary
+    } else {
+        // Only today's schema says which files to copy, and the backup must keep the schema that it was taken with.
+        snapshot.close_snapshot().await?;
+        let scratch = tempfile::tempdir_in(directory)?;
+        fs::copy(&partial_path, scratch.path().join(DATABASE_FILE))?;
+        let migrated = Database::open_snapshot(&scratch.path().join(DATABASE_FILE)).await?;
+        let summary = copy_files(&migrated, &from, &to, None).await;
+        migrated.close().await;
+        summary?
+    };
     copy_trust_files(&config.data, directory)?;
-    snapshot.close_snapshot().await?;
     // The write-ahead log is empty. SQLite leaves it and its index behind if two connections close at the same moment.
     for suffix in ["wal", "shm"] {
         match fs::remove_file(directory.join(format!("{DATABASE_FILE}.partial-{suffix}"))) {
@@ -269,33 +281,25 @@ async fn copy_files(
         ..BackupSummary::default()
     };
     let writer = BulkWriter::new(to);
-    let copy = async |file: FileReference| {
-        let Some(content) = from.read(&file.name).await? else { return anyhow::Ok(Some(file)) };
-        writer.put(&file.name, content).await.map(|()| None)
+    let copy = async |name: String| {
+        let Some(content) = from.read(&name).await? else { return anyhow::Ok(false) };
+        writer.put(&name, content).await.map(|()| true)
     };
-    // A draft may have been sent or discarded since the snapshot.
-    let draft_files: Vec<_> = snapshot
-        .draft_file_names()
-        .await?
-        .into_iter()
-        .map(|name| FileReference { name, exchange: String::new(), is_required: false })
-        .collect();
-    let results: Vec<_> =
-        stream::iter(draft_files).map(&copy).buffered(MAX_CONCURRENT_COPIES).try_collect().await?;
-    summary.files += results.iter().filter(|missing_file| missing_file.is_none()).count() as u64;
-    let mut last_exchange = String::new();
-    loop {
-        let files = snapshot.files_after(&last_exchange).await?;
-        let Some(last) = files.last() else { break };
-        last_exchange = last.exchange.clone();
-        let results: Vec<_> =
-            stream::iter(files).map(&copy).buffered(MAX_CONCURRENT_COPIES).try_collect().await?;
-        for missing_file in results {
-            match (missing_file, live_database) {
-                (None, _) => summary.files += 1,
-                (Some(file), _) if !file.is_required => {}
-                (Some(file), Some(live_database)) if !live_database.still_needs(&file).await? => {}
-                (Some(file), _) => summary.missing_files.push(file.name),
+    let copy_all = async |names: Vec<String>| -> anyhow::Result<Vec<bool>> {
+        stream::iter(names).map(&copy).buffered(MAX_CONCURRENT_COPIES).try_collect().await
+    };
+    // A draft may have been sent or discarded since the snapshot, so none of its files is required.
+    let copied_drafts = copy_all(snapshot.draft_file_names().await?).await?;
+    summary.files += copied_drafts.into_iter().filter(|is_copied| *is_copied).count() as u64;
+    let mut cursor = String::new();
+    while let Some(files) = snapshot.next_files(&mut cursor).await? {
+        let results = copy_all(files.iter().map(FileReference::name).collect()).await?;
+        for (file, is_copied) in files.iter().zip(results) {
+            match live_database {
+                _ if is_copied => summary.files += 1,
+                _ if !file.is_required => {}
+                Some(live_database) if !live_database.still_needs(file).await? => {}
+                _ => summary.missing_files.push(file.name()),
             }
         }
     }

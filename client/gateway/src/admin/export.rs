@@ -24,6 +24,7 @@ use serde::Serialize;
 use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{AddressOrDomain, Mail, MailObject, reference, spreadsheet_cell};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::closed_accounts::Tenure;
@@ -321,25 +322,29 @@ async fn evidence_files(gateway: &Gateway, mail: &Mail, includes_content: bool) 
     files.push(("mail.json".into(), mail_json(gateway, mail, includes_content).await.map(Some)));
     if mail.stage.is_end() {
         // `certificate.pdf` never discloses an unaccepted letter, and the one that does stands beside it.
-        let full = if includes_content { evidence::certificate(gateway, mail).await } else { Ok(None) };
+        let full = if includes_content {
+            evidence::certificate(gateway, mail, Reader::SenderExport).await
+        } else {
+            Ok(None)
+        };
         let certificate = match full {
             Ok(Some(full)) if full.discloses_letter => {
                 files.push((full.file_name(CERTIFICATE_FILE), Ok(Some(full.pdf))));
-                evidence::certificate_without_content(gateway, mail).await
+                evidence::certificate_without_content(gateway, mail, Reader::SenderExport).await
             }
-            Ok(None) => evidence::certificate_without_content(gateway, mail).await,
+            Ok(None) => evidence::certificate_without_content(gateway, mail, Reader::SenderExport).await,
             full => full.map(|full| Some(full?.pdf)),
         };
         files.push((CERTIFICATE_FILE.into(), require_file(certificate)));
         let proof = match includes_content {
-            true => evidence::proof(gateway, mail).await,
-            false => evidence::proof_without_key(gateway, mail).await,
+            true => evidence::proof(gateway, mail, Reader::SenderExport).await,
+            false => evidence::proof_without_key(gateway, mail, Reader::SenderExport).await,
         };
         files.push((PROOF_FILE.into(), require_file(proof)));
     } else {
         // The same holds for `posting.pdf`.
         let full = if includes_content {
-            evidence::posting_certificate(gateway, mail, true).await
+            evidence::posting_certificate(gateway, mail, Reader::SenderExport, true).await
         } else {
             Ok(None)
         };
@@ -348,7 +353,7 @@ async fn evidence_files(gateway: &Gateway, mail: &Mail, includes_content: bool) 
                 if let Some(full) = full.filter(|full| full.has_opening) {
                     files.push((full.file_name(mail, POSTING_CERTIFICATE_FILE), Ok(Some(full.pdf.into()))));
                 }
-                evidence::posting_certificate(gateway, mail, false).await
+                evidence::posting_certificate(gateway, mail, Reader::SenderExport, false).await
             }
             error => error,
         };
@@ -357,15 +362,16 @@ async fn evidence_files(gateway: &Gateway, mail: &Mail, includes_content: bool) 
             certificate.map(|certificate| Some(certificate?.pdf.into())),
         ));
     }
-    // The recipient may still keep the sealed file of an archived mail.
-    if includes_content && !mail.is_archived {
-        let sealed_mail = store.files().read(&mail.sealed_file()).await;
+    if includes_content {
+        let read =
+            async |file| store.mail_files(&mail.exchange, Reader::SenderExport).await?.read(file).await;
+        let sealed_mail = read(MailFile::Sealed).await;
         // An undecidable mail may never get the delivery certificate that would embed its sealed mail.
         let needs_separate_file =
             |file: &SpooledBuffer| mail.undecidable_since().is_some() || !evidence::can_embed(file);
         files.push(("message.fairpost".into(), sealed_mail.map(|file| file.filter(needs_separate_file))));
         let name = evidence::letter_file_name(mail, fairpost::content_proof::FILE_NAME);
-        files.push((name, store.files().read(&mail.opening_file()).await));
+        files.push((name, read(MailFile::Opening).await));
     }
     files
 }

@@ -1,7 +1,7 @@
 //! `fairpost-gateway files`.
 
 use clap::Args;
-use fairpost_gateway::storage::store::file_audit::Orphan;
+use fairpost_gateway::storage::store::orphans::Orphan;
 use serde::Serialize;
 
 use super::output::OutputFormat;

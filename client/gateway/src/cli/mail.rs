@@ -121,9 +121,9 @@ impl OneMail {
             return print(&format!("The hold on the mail from {from} to {to} is lifted.\n"));
         }
         store.hold(exchange).await?;
-        let kept = match store.files().read(&sealed_file(exchange)).await? {
-            Some(_) => "its content and its evidence",
-            None => "only its evidence: the gateway does not have its content",
+        let kept = match support::has_content(&store, exchange).await? {
+            true => "its content and its evidence",
+            false => "only its evidence: the gateway does not have its content",
         };
         print(&format!("The mail from {from} to {to} is on hold. That keeps {kept}.\n"))
     }

@@ -141,7 +141,7 @@ impl From<Mail> for MailRow {
             expires: mail.expires.to_string(),
             stage: mail.stage.name(),
             decided: mail.decided.map(|time| time.to_string()),
-            detail: Some(mail.detail).filter(|detail| !detail.is_empty()),
+            detail: mail.bounce,
             id: mail.id,
             exchange: mail.exchange,
             cluster: mail.cluster,

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use fairpost::{Address, Timestamp};
 
 use super::{Config, default_keep_days};
-use crate::model::retention::{Configured, NOTICE_PERIOD, Record, Setting, UNKNOWN_DAYS, days};
-use crate::model::{Mail, MailForPickup, MailOptions};
+use crate::model::custody::{Custody, Period, Periods, SenderSide};
+use crate::model::retention::{Configured, Record, Setting, UNKNOWN_DAYS, days};
+use crate::model::{Mail, MailOptions};
 
 const DEFAULT_EVIDENCE_DAYS: u32 = 3653;
 
@@ -49,17 +50,30 @@ impl Config {
         (days != UNKNOWN_DAYS).then_some(days)
     }
 
-    /// The end of a retention period that starts at `deadline`. A scheduled reduction is taken into account, since
-    /// users are told this date.
-    fn retention_end(&self, setting: Setting, deadline: Timestamp) -> Timestamp {
-        let end = deadline.plus(days(self.retention_in_force(setting)));
-        let record = self.recorded_retention.values().get(&setting).copied().unwrap_or_default();
-        // Right after a start, this gateway has not yet recorded a lower configured value in the database.
-        let reduction = record
-            .scheduled_reduction
-            .or_else(|| record.next(self.configured_retention(setting), fairpost::now()).scheduled_reduction);
-        reduction
-            .map_or(end, |(lower_days, applies_at)| end.min(applies_at.max(deadline.plus(days(lower_days)))))
+    /// The periods by which the cleanup deletes.
+    pub(crate) fn periods_in_force(&self) -> Periods {
+        Periods {
+            content: Some(Period { days: self.retention_in_force(Setting::ContentDays), reduction: None }),
+            evidence: self.evidence_days().map(|days| Period { days, reduction: None }),
+            opening_days: self.evidence.opening_days,
+        }
+    }
+
+    /// The periods for the dates that users are told, which take a scheduled reduction into account.
+    pub(crate) fn announced_periods(&self) -> Periods {
+        let with_reduction = |setting, period: Option<Period>| {
+            let record = self.recorded_retention.values().get(&setting).copied().unwrap_or_default();
+            // Right after a start, this gateway has not yet recorded a lower configured value in the database.
+            let next =
+                || record.next(self.configured_retention(setting), fairpost::now()).scheduled_reduction;
+            period.map(|period| Period { reduction: record.scheduled_reduction.or_else(next), ..period })
+        };
+        let periods = self.periods_in_force();
+        Periods {
+            content: with_reduction(Setting::ContentDays, periods.content),
+            evidence: with_reduction(Setting::EvidenceDays, periods.evidence),
+            ..periods
+        }
     }
 
     /// For how many whole days after its deadline a mail keeps its content.
@@ -68,22 +82,17 @@ impl Config {
     }
 
     pub(crate) fn content_kept_until(&self, mail: &Mail) -> Timestamp {
-        let mail_specific_end = mail.expires.plus(days(mail.options.keep_days.unwrap_or(0)));
-        // The sender of an undecidable mail needs time to save it, however late it was found to be undecidable.
-        let notice_end = mail.undecidable.map_or(Timestamp::EPOCH, |since| since.plus(NOTICE_PERIOD));
-        mail_specific_end.max(self.retention_end(Setting::ContentDays, mail.expires)).max(notice_end)
+        SenderSide::of(mail).content_kept_until(self.announced_periods()).unwrap_or(Timestamp::MAX)
     }
 
     /// `None` until the provider sets a period.
     pub(crate) fn evidence_kept_until(&self, mail: &Mail) -> Option<Timestamp> {
-        let end = self.evidence_days().map(|_| self.retention_end(Setting::EvidenceDays, mail.expires));
-        end.map(|end| end.max(self.content_kept_until(mail)))
+        SenderSide::of(mail).evidence_kept_until(self.announced_periods())
     }
 
-    /// Until when a recipient's link works. `mail` is `None` if it came from another provider.
-    pub(crate) fn readable_until(&self, delivery: &MailForPickup, mail: Option<&Mail>) -> Timestamp {
-        let default_end = self.retention_end(Setting::ContentDays, delivery.expires);
-        mail.map_or(default_end, |mail| self.content_kept_until(mail))
+    /// Until when a recipient can read a letter that he has accepted.
+    pub(crate) fn readable_until(&self, custody: &Custody) -> Timestamp {
+        custody.readable_until(self.announced_periods())
     }
 
     /// The period for a new mail's opening; `None` for as long as its other content. A mailing is exempt, because its
@@ -94,21 +103,12 @@ impl Config {
         self.evidence.opening_days.filter(|_| !is_exempt)
     }
 
-    /// The longer of the period that a mail's opening got at submission and the configured one.
     pub(crate) fn opening_days_of(&self, mail: &Mail) -> Option<u32> {
-        Some(mail.options.opening_days?.max(self.evidence.opening_days?))
+        SenderSide::of(mail).opening_days(self.periods_in_force())
     }
 
-    /// Until when a mail's opening is kept at least. An open mail is assumed to end at its deadline.
-    /// `Store::mails_with_old_openings` applies the same rule.
+    /// Until when a mail's opening is kept at least.
     pub(crate) fn opening_kept_until(&self, mail: &Mail) -> Timestamp {
-        let content_end = self.content_kept_until(mail);
-        match self.opening_days_of(mail) {
-            Some(0) => mail.created,
-            Some(count) if mail.undecidable_since().is_none() => {
-                mail.decided.unwrap_or(mail.expires).plus(days(count)).min(content_end)
-            }
-            _ => content_end,
-        }
+        SenderSide::of(mail).opening_kept_until(self.announced_periods()).unwrap_or(Timestamp::MAX)
     }
 }

@@ -6,10 +6,12 @@
 use anyhow::{Context as _, bail, ensure};
 use fairpost::Span;
 
-use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
+use crate::delivery::{deletion, evidence, orphans};
+use crate::model::custody::{MailFile, MailRows, Reader};
 use crate::model::retention::Setting;
-use crate::model::{Mail, ReceivedStage, certificate_file, reference};
+use crate::model::{Mail, ReceivedStage, domain, reference};
+use crate::storage::store::purge::Occasion;
 
 /// Longer than a task may run.
 const REPETITION_DELAY: Span = Span::from_seconds(900);
@@ -30,15 +32,19 @@ pub async fn expect_erasable(gateway: &Gateway, exchange: &str) -> anyhow::Resul
     }
     // With another database's files, the content would stay.
     store.check_files_match_database().await?;
+    let files = store.mail_files(exchange, Reader::Gateway).await?;
     let Some(mail) = store.mail_by_exchange(exchange).await? else {
-        let received = store.received(exchange).await?;
+        let has_ended = match store.received(exchange).await? {
+            Some(mail) => mail.recorded_stage != ReceivedStage::Open,
+            None => files.custody().has_removed_sender(),
+        };
         ensure!(
-            received.is_some_and(|mail| mail.recorded_stage != ReceivedStage::Open),
+            has_ended,
             "the mail is still open. Ask its sender to withdraw it or its recipient to decline it, or wait for its \
              deadline"
         );
         // This copies the proof out of the certificate that is about to be deleted.
-        return evidence::inbound::stored_proof(gateway, exchange).await.map(drop);
+        return evidence::inbound::proof_in(gateway, &files).await.map(drop);
     };
     ensure!(
         !mail.is_open(),
@@ -47,10 +53,10 @@ pub async fn expect_erasable(gateway: &Gateway, exchange: &str) -> anyhow::Resul
     );
     ensure!(
         evidence::parsed_proof(gateway, &mail).await?.is_some()
-            || store.files().read(&certificate_file(exchange)).await?.is_none()
-            || evidence::inbound::stored_proof(gateway, exchange).await?.is_some(),
+            || files.read(MailFile::Certificate).await?.is_none()
+            || evidence::inbound::proof_in(gateway, &files).await?.is_some(),
         "erasing would destroy the only evidence of the outcome: restore the file {} from a backup first",
-        mail.proof_file()
+        MailFile::Proof.name(exchange)
     );
     Ok(())
 }
@@ -61,6 +67,7 @@ pub async fn expect_erasable(gateway: &Gateway, exchange: &str) -> anyhow::Resul
 ///
 /// When the database or the files can't be written, or no certificate can be issued. The queue then completes it.
 pub async fn erase(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
+    Box::pin(deletion::save_letter_hashes(gateway, exchange)).await.context("nothing was erased")?;
     gateway.store.record_erasure(exchange, fairpost::now().plus(REPETITION_DELAY)).await?;
     Box::pin(complete(gateway, exchange)).await.context(
         "the recipient's link is closed, but the erasure is incomplete. Repeat this command, or leave it to a running \
@@ -77,14 +84,24 @@ pub async fn erase(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
 pub(crate) async fn complete(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
     let store = &gateway.store;
     store.check_files_match_database().await?;
-    if let Some(mail) = store.mail_by_exchange(exchange).await? {
+    let sent_mail = store.mail_by_exchange(exchange).await?;
+    let occasion =
+        Occasion::Erasure { keeps_reference: gateway.config.retention_in_force(Setting::KeepReferences) > 0 };
+    // A hold can have been placed since the erasure was recorded.
+    let deletes_copies = !occasion.spares(&store.database().custody(exchange).await?, MailRows::Copies);
+    if let Some(mail) = sent_mail.as_ref().filter(|_| deletes_copies) {
         store.discard_copies_of(exchange).await?;
-        store.archive(&mail, gateway.config.retention_in_force(Setting::KeepReferences) > 0).await?;
+        // This comes first, since it compares files with the mail's own opening.
+        Box::pin(orphans::erase_copies_of(gateway, mail)).await?;
+    }
+    store.purge(exchange, occasion).await?;
+    if let Some(mail) = sent_mail {
+        store.redact_responses(domain(&mail.sender)).await?;
         return Box::pin(evidence::reissue(gateway, &Mail { is_archived: true, ..mail })).await;
     }
-    store.archive_received(exchange).await?;
     if let Some(mail) = store.received(exchange).await? {
-        Box::pin(evidence::inbound::reissue(gateway, &mail)).await?;
+        let files = store.mail_files(exchange, Reader::Gateway).await?;
+        Box::pin(evidence::inbound::reissue(gateway, &files, &mail.language)).await?;
     }
     Ok(())
 }

@@ -15,9 +15,8 @@ use tokio::task::spawn_blocking;
 
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
-use crate::model::{
-    Mail, MailForPickup, ReceivedMail, Stage, Task, TimelineEventKind, random_id, sealed_file,
-};
+use crate::model::custody::{MailFile, Reader};
+use crate::model::{Mail, MailForPickup, ReceivedMail, Stage, Task, TimelineEventKind, random_id};
 use crate::storage::files::SpooledBuffer;
 
 /// Stores a verified mail from outside, and enters it. Returns its link, unless the mail was erased.
@@ -28,7 +27,7 @@ pub(crate) async fn store_inbound(
 ) -> anyhow::Result<Option<String>> {
     let (store, new_delivery) = (&gateway.store, describe_inbound(gateway, cluster, &sealed));
     let exchange = &new_delivery.exchange;
-    if store.is_erased(exchange).await? {
+    if store.database().custody(exchange).await?.is_erased {
         return Ok(None);
     }
     let recipient_key = sealed.terms().recipient.key;
@@ -38,7 +37,7 @@ pub(crate) async fn store_inbound(
             store.check_files_match_database().await?;
         }
         let sealed_part = spawn_blocking(move || SpooledBuffer::of(sealed.part()?)).await??;
-        store.files().put(&sealed_file(exchange), sealed_part).await?;
+        store.put_inbound(exchange, sealed_part).await?;
         store.add_delivery(&new_delivery).await?;
     }
     let Some(delivery) = store.delivery_by_exchange(exchange).await? else { return Ok(None) };
@@ -53,6 +52,11 @@ pub(crate) async fn store_inbound(
         enter(gateway, &ReceivedMail::of_pickup(&delivery, is_guarded)).await?;
     }
     Ok(Some(delivery.link))
+}
+
+/// The stored copy of a mail that has just arrived, for its invitation.
+pub(crate) async fn stored_copy(gateway: &Gateway, exchange: &str) -> anyhow::Result<Option<SpooledBuffer>> {
+    gateway.store.mail_files(exchange, Reader::Gateway).await?.read(MailFile::Sealed).await
 }
 
 /// Enters a verified mail that can be answered only on its sender's page, and stores nothing else of it.
@@ -159,7 +163,8 @@ pub(crate) async fn recover_lost(gateway: &Gateway) -> anyhow::Result<()> {
     }
     let orphans = store.orphans().await?;
     concurrently::try_map(&orphans, |orphan| async move {
-        let Some(file) = store.files().read_usable(&sealed_file(&orphan.exchange)).await? else {
+        let Some(file) = store.orphan_files(orphan, Reader::Gateway).read_usable(MailFile::Sealed).await?
+        else {
             return Ok(());
         };
         let Ok(sealed) = spawn_blocking(|| SealedMail::read(file)).await? else { return Ok(()) };

@@ -4,6 +4,7 @@ use fairpost::{Address, Span, Timestamp, Verdict};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{Mail, ReceivedStage, SecondFactor, Stage, Task, TimelineEventKind};
 use crate::services::journal::Action;
 use crate::storage::store::staff_actions::{SUPPORT_ACTOR, StaffAction};
@@ -88,17 +89,8 @@ pub enum Refusal {
 ///
 /// When the database can't be read.
 pub async fn find(store: &Store, recipient: &Address) -> Result<Vec<SupportMail>> {
-    find_newest(store, recipient, MAX_LISTED).await
-}
-
-/// Like [`find`], with another limit.
-///
-/// # Errors
-///
-/// When the database can't be read.
-pub async fn find_newest(store: &Store, recipient: &Address, limit: u32) -> Result<Vec<SupportMail>> {
     let mut mails = Vec::new();
-    for exchange in store.exchanges_to(recipient, limit).await? {
+    for exchange in store.exchanges_to(recipient, MAX_LISTED).await? {
         mails.extend(show(store, &exchange).await?);
     }
     Ok(mails)
@@ -119,7 +111,7 @@ pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
         let stage =
             if let ReceivedStage::Decided(_) = mail.stage() { mail.stage().name() } else { "received" };
         (mail.exchange, [mail.sender, mail.recipient], [mail.created, mail.expires], stage)
-    } else if let Some(mail) = store.delivery_by_exchange(id).await? {
+    } else if let Some(mail) = store.delivery_by_number(id).await? {
         let stage = mail.verdict.and_then(Verdict::from_code).map(|verdict| match verdict {
             Verdict::Released => Stage::Accepted,
             Verdict::Refused => Stage::Refused,
@@ -159,6 +151,15 @@ pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
         held_since,
         history: history.collect(),
     }))
+}
+
+/// Whether the gateway still has the letter of this exchange.
+///
+/// # Errors
+///
+/// When the database or the files can't be read.
+pub async fn has_content(store: &Store, exchange: &str) -> anyhow::Result<bool> {
+    store.mail_files(exchange, Reader::Gateway).await?.exists(MailFile::Sealed).await
 }
 
 /// The journal's entry for a command on the mail that [`show`] has found for `id`. An unknown `id` may be anything,
@@ -210,7 +211,7 @@ pub async fn withdraw(store: &Store, id: &str) -> Result<(), Refusal> {
 async fn find_open_mail(store: &Store, id: &str) -> Result<Mail, Refusal> {
     let mail = find_customer_mail(store, id).await?.ok_or(Refusal::Unknown)?;
     // After a bounce, the withdrawal is queued already.
-    (mail.is_answerable(fairpost::now()) && !mail.has_bounced()).then_some(mail).ok_or(Refusal::Ended)
+    (mail.is_answerable(fairpost::now()) && mail.bounce.is_none()).then_some(mail).ok_or(Refusal::Ended)
 }
 
 async fn find_customer_mail(store: &Store, id: &str) -> Result<Option<Mail>> {

@@ -182,7 +182,7 @@ impl MailObject {
             expires: mail.expires.to_string(),
             decided: mail.decided.as_ref().map(Timestamp::to_string),
             undecidable_since: mail.undecidable_since().as_ref().map(Timestamp::to_string),
-            detail: non_empty(&mail.detail),
+            detail: mail.bounce.clone(),
             protocol: match mail.protocol {
                 Protocol::Cmp1 => "CMP1".to_owned(),
                 Protocol::Cmp2 => "CMP2".to_owned(),
@@ -198,7 +198,7 @@ impl MailObject {
             factor: mail.options.factor.as_ref().map(SecondFactor::name),
             confirmer: mail.options.confirmer.clone(),
             reply_to: mail.options.reply_to.clone(),
-            copy_to: mail.options.copy_to.clone(),
+            copy_to: mail.copy_to().to_vec(),
             reference: mail.options.reference.clone(),
             metadata: mail.options.metadata.clone(),
             archived: mail.is_archived,
@@ -335,7 +335,7 @@ impl Event {
     pub(crate) fn new(mail: &Mail, stage: Stage, recorded_at: Timestamp) -> Self {
         let mut mail_at_event = mail.clone();
         if !stage.is_end() {
-            (mail_at_event.decided, mail_at_event.detail) = (None, String::new());
+            (mail_at_event.decided, mail_at_event.bounce) = (None, None);
         }
         mail_at_event.stage = stage;
         mail_at_event.undecidable = mail_at_event.undecidable.filter(|since| *since <= recorded_at);

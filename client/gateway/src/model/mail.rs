@@ -1,6 +1,6 @@
 //! A certified mail, as its sender and as its recipient see it.
 
-use fairpost::{Address, Protocol, Timestamp};
+use fairpost::{Address, Protocol, Timestamp, Verdict};
 
 use super::MailOptions;
 
@@ -60,6 +60,17 @@ impl Stage {
     pub(crate) const fn is_end(self) -> bool {
         !matches!(self, Self::Sealed | Self::Sent)
     }
+
+    /// The verdict on which a final stage rests.
+    pub(crate) const fn verdict(self) -> Option<Verdict> {
+        match self {
+            Self::Sealed | Self::Sent => None,
+            Self::Accepted => Some(Verdict::Released),
+            Self::Refused => Some(Verdict::Refused),
+            Self::Expired => Some(Verdict::Expired),
+            Self::Withdrawn | Self::Undeliverable => Some(Verdict::Withdrawn),
+        }
+    }
 }
 
 /// A certified mail: one recipient, one exchange.
@@ -88,8 +99,8 @@ pub struct Mail {
     pub stage: Stage,
     /// When its final stage was recorded.
     pub decided: Option<Timestamp>,
-    /// The mail server's reason if it could not be delivered; otherwise empty.
-    pub detail: String,
+    /// The mail server's reason, if the invitation has failed permanently. That queues the withdrawal.
+    pub bounce: Option<String>,
     /// The time by which it was posted, once the cluster has confirmed it.
     pub posted: Option<Timestamp>,
     /// Whether its content, subject and options are gone, and only its evidence is kept.
@@ -98,6 +109,8 @@ pub struct Mail {
     pub undecidable: Option<Timestamp>,
     /// Whether the provider has disabled the recipient's link while it was open. He is then sent nothing more.
     pub is_link_disabled: bool,
+    /// Whether the account that sent it has been closed.
+    pub is_account_closed: bool,
     /// What its sender or the configuration chose for it.
     pub options: MailOptions,
 }
@@ -105,52 +118,22 @@ pub struct Mail {
 impl Mail {
     /// The sender, unless her account has been closed: her domain's settings and users may then be a new owner's.
     pub(crate) fn customer(&self) -> Option<&Address> {
-        (!self.options.is_account_closed).then_some(&self.sender)
+        (!self.is_account_closed).then_some(&self.sender)
+    }
+
+    /// Whether the sender gets no notifications by mail. A closed account's mailboxes may have a new owner.
+    pub(crate) const fn is_silent(&self) -> bool {
+        self.options.is_silent || self.is_account_closed
+    }
+
+    /// Who gets a copy of the outcome. Nobody does for a closed account.
+    pub(crate) fn copy_to(&self) -> &[String] {
+        if self.is_account_closed { &[] } else { &self.options.copy_to }
     }
 
     /// The language of the notifications. `language` is that of the invitation and the certificates.
     pub(crate) fn sender_language(&self) -> &str {
         self.options.sender_language.as_deref().unwrap_or(&self.language)
-    }
-
-    /// The name of the file with its sealed part.
-    pub(crate) fn sealed_file(&self) -> String {
-        sealed_file(&self.exchange)
-    }
-
-    /// The name of the file with its proof, once there is one.
-    pub(crate) fn proof_file(&self) -> String {
-        proof_file(&self.exchange)
-    }
-
-    /// The name of the file with its delivery certificate, once there is one.
-    pub(crate) fn certificate_file(&self) -> String {
-        certificate_file(&self.exchange)
-    }
-
-    /// The name of the file with its sealed header, which earlier versions stored in a bucket while the mail was open.
-    pub(crate) fn header_file(&self) -> String {
-        format!("headers/{}", self.exchange)
-    }
-
-    /// The name of the file with its opening: the mail, and the salt of its commitment.
-    pub(crate) fn opening_file(&self) -> String {
-        opening_file(&self.exchange)
-    }
-
-    /// The name of the file with its delivery certificate without the mail's content, which is created on demand.
-    pub(crate) fn evidence_file(&self) -> String {
-        evidence_file(&self.exchange)
-    }
-
-    /// The names of the files that are deleted when it is archived.
-    pub(crate) fn content_files(&self) -> [String; 4] {
-        [self.sealed_file(), self.certificate_file(), self.header_file(), self.opening_file()]
-    }
-
-    /// The names of all files that it can have.
-    pub(crate) fn files(&self) -> Vec<String> {
-        self.content_files().into_iter().chain([self.proof_file(), self.evidence_file()]).collect()
     }
 }
 
@@ -163,28 +146,6 @@ pub(crate) fn sender_label(sender: &Address, options: &MailOptions) -> String {
         // Right-to-left scripts begin at U+0590. The left-to-right mark keeps such a name from reordering the address.
         name => format!("{name}\u{200e} ({sender})"),
     }
-}
-
-/// The name of the file with an exchange's opening.
-pub(crate) fn opening_file(exchange: &str) -> String {
-    format!("openings/{exchange}")
-}
-
-/// The name of the file with an exchange's sealed part.
-pub fn sealed_file(exchange: &str) -> String {
-    format!("sealed/{exchange}")
-}
-
-pub(crate) fn proof_file(exchange: &str) -> String {
-    format!("proofs/{exchange}")
-}
-
-pub(crate) fn certificate_file(exchange: &str) -> String {
-    format!("certificates/{exchange}.pdf")
-}
-
-pub(crate) fn evidence_file(exchange: &str) -> String {
-    format!("evidence/{exchange}.pdf")
 }
 
 /// A sealed mail whose recipient opens it on this gateway's pickup pages. The store calls it a *delivery*.
@@ -219,20 +180,5 @@ impl MailForPickup {
     /// Where a reply to the invitation goes. `mail` is `None` if it came from another provider.
     pub(crate) fn reply_address<'a>(&'a self, mail: Option<&'a Mail>) -> &'a str {
         mail.and_then(|mail| mail.options.reply_to.as_deref()).unwrap_or(self.sender.as_str())
-    }
-
-    /// The name of the file with the certificate without content.
-    pub(crate) fn evidence_file(&self) -> String {
-        evidence_file(&self.exchange)
-    }
-
-    /// The name of the file with the recipient's delivery certificate, for a mail from another provider.
-    pub(crate) fn certificate_file(&self) -> String {
-        certificate_file(&self.exchange)
-    }
-
-    /// The name of the file with its sealed part.
-    pub(crate) fn sealed_file(&self) -> String {
-        sealed_file(&self.exchange)
     }
 }

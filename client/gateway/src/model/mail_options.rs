@@ -57,10 +57,6 @@ pub struct MailOptions {
     /// a column of its own, which the cleanup searches.
     #[serde(skip)]
     pub opening_days: Option<u32>,
-    /// Whether the account that sent it has been closed. The mail is then silent and has no copies, since those
-    /// mailboxes may have a new owner.
-    #[serde(skip)]
-    pub is_account_closed: bool,
     /// Set if the mail is a row of a mailing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mailing: Option<super::MailingPlace>,

@@ -20,12 +20,6 @@ impl Mail {
         self.undecidable.filter(|_| !self.stage.is_end())
     }
 
-    /// Whether the invitation has failed permanently, which queues the withdrawal. `detail` is the mail server's
-    /// reason.
-    pub(crate) const fn has_bounced(&self) -> bool {
-        !self.detail.is_empty()
-    }
-
     /// Whether a verdict is still to be expected.
     pub(crate) const fn is_open(&self) -> bool {
         !self.stage.is_end() && self.undecidable.is_none()
@@ -46,12 +40,12 @@ impl Mail {
 
     /// [`Mail::may_invite`] without the deadline. A further reason to stop writing to a recipient belongs here.
     pub(crate) const fn awaits_recipient(&self) -> bool {
-        self.is_open() && !self.has_bounced() && !self.is_link_disabled
+        self.is_open() && self.bounce.is_none() && !self.is_link_disabled
     }
 
-    /// [`Mail::awaits_recipient`] in SQL. The column `detail` is empty unless the invitation has bounced.
+    /// [`Mail::awaits_recipient`] in SQL.
     pub(crate) fn awaits_recipient_sql() -> String {
-        format!("{} AND detail = '' AND link_disabled = 0", Self::is_open_sql())
+        format!("{} AND bounce IS NULL AND link_disabled = 0", Self::is_open_sql())
     }
 
     /// Whether the recipient may get an invitation, a reminder, or a request to finish his answer.

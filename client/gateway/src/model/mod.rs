@@ -4,6 +4,7 @@
 
 mod access_scope;
 pub(crate) mod address_list;
+pub(crate) mod custody;
 mod delivery_report;
 mod json;
 mod mail;
@@ -29,10 +30,8 @@ pub use access_scope::{AddressOrDomain, ApiKey, KeyPurpose};
 pub(crate) use address_list::read_address_list;
 pub(crate) use delivery_report::{DeliveryReport, Obstacle};
 pub(crate) use json::{Event, EventTopic, MailObject};
-pub(crate) use mail::sender_label;
-pub(crate) use mail::{MAX_CONCURRENT_MAIL_BYTES, certificate_file, evidence_file, proof_file};
-pub use mail::{Mail, Stage, sealed_file};
-pub(crate) use mail::{MailForPickup, opening_file};
+pub(crate) use mail::{MAX_CONCURRENT_MAIL_BYTES, MailForPickup, sender_label};
+pub use mail::{Mail, Stage};
 pub(crate) use mail_options::MAX_REMINDERS;
 pub use mail_options::{
     ContentWarning, DelayAfterSubmission, MailOptions, OptionDigests, SecondFactor, WaivedAuthFactor,
@@ -44,7 +43,9 @@ pub use outage::{Outage, OutageKind, OutageRecord};
 pub use outgoing::Attempt;
 pub(crate) use outgoing::Purpose;
 pub use received::ReceivedTopic;
-pub(crate) use received::{PROGRAM_LOGIN, ReceivedEvent, ReceivedMail, ReceivedObject, ReceivedStage};
+pub(crate) use received::{
+    LetterHashes, PROGRAM_LOGIN, ReceivedEvent, ReceivedMail, ReceivedObject, ReceivedStage,
+};
 pub(crate) use sanitize::{spreadsheet_cell, without_secrets};
 pub use task::Task;
 pub(crate) use task::TaskOutcome;

@@ -1,7 +1,8 @@
 //! A mail to a customer, as that customer's register has it, and as the HTTP API shows it.
 
 use fairpost::{Address, Protocol, Timestamp, Verdict};
-use serde::Serialize;
+use fairpost_mime::mime::FileList;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{domain, reference};
@@ -40,6 +41,25 @@ impl ReceivedStage {
             Self::Unknown => "unknown",
         }
     }
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|stage| stage.name() == name)
+    }
+
+    pub(crate) const fn verdict(self) -> Option<Verdict> {
+        match self {
+            Self::Decided(verdict) => Some(verdict),
+            Self::Open | Self::Unknown => None,
+        }
+    }
+}
+
+/// What ties the files that a recipient has saved to his evidence, once the letter is deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LetterHashes {
+    pub(crate) letter_sha256: [u8; 32],
+    /// Without their names.
+    pub(crate) attachments: FileList,
 }
 
 /// An entry in a customer's register. It outlives the link and the content, and the sender's side of the mail.
@@ -98,16 +118,9 @@ impl ReceivedMail {
         self.is_guarded || self.is_from_own_customer()
     }
 
-    /// Whether a key or an export gets the letter.
+    /// Whether the API offers the letter. [`Custody`](super::custody::Custody) decides whether it is given.
     pub(crate) fn has_letter(&self) -> bool {
         !self.is_guarded && self.pickup_verdict == Some(Verdict::Released)
-    }
-
-    /// Under CMP1, the token in the certificate would decrypt the invitation's attachment without the second factor.
-    pub(crate) fn withholds_certificate(&self) -> bool {
-        let may_be_accepted =
-            !matches!(self.stage(), ReceivedStage::Decided(verdict) if verdict != Verdict::Released);
-        self.is_guarded && self.protocol == Protocol::Cmp1 && may_be_accepted
     }
 }
 

@@ -21,7 +21,7 @@ use tokio::task::spawn_blocking;
 
 pub(crate) use bulk_writer::BulkWriter;
 use directory::LocalDirectory;
-pub use encrypted::EncryptedFiles;
+pub(in crate::storage) use encrypted::EncryptedFiles;
 pub(crate) use encrypted::EncryptingWriter;
 pub(crate) use s3::BucketDown;
 use s3::{Bucket, CredentialSource};
@@ -132,6 +132,19 @@ impl Files {
             Backend::Bucket(bucket) => bucket.get(name).await,
         };
         result.with_context(|| format!("the file {name} can't be read"))
+    }
+
+    /// When a file was last written.
+    pub(crate) async fn written_at(&self, name: &str) -> anyhow::Result<fairpost::Timestamp> {
+        check_name(name)?;
+        let written_at: jiff::Timestamp = match &*self.0 {
+            Backend::Directory(directory) => {
+                tokio::fs::metadata(directory.0.join(name)).await?.modified()?.try_into()?
+            }
+            Backend::Bucket(bucket) => bucket.written_at(name).await?,
+        };
+        fairpost::Timestamp::from_millis(written_at.as_millisecond().try_into()?)
+            .context("the time is out of range")
     }
 
     /// The names in one directory that `select` keeps. It gets a page at a time, so the others need no memory.

@@ -2,6 +2,7 @@
 //!
 //! May use: `model`, `common`.
 
+pub(crate) mod certificates;
 pub mod encryption_at_rest;
 pub mod files;
 pub mod store;

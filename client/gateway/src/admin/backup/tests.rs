@@ -53,7 +53,8 @@ async fn released_data_is_saved_without_being_migrated() {
     let backup = directory.path().join("backup");
     let saved = Box::pin(save(&config, &backup)).await.unwrap();
     assert_eq!(saved, BackupSummary { mails: 10, files: 20, unencrypted_mails: 10, missing_files: vec![] });
-    let source = Database::inspect(&config.database()).await.unwrap().unwrap();
+    let source_address = config.database();
+    let source = Database::inspect(&source_address).await.unwrap().unwrap();
     assert_eq!(source.schema_version().await.unwrap(), 1);
 
     let config = Config { data: directory.path().join("restored"), ..config };
@@ -65,7 +66,9 @@ async fn released_data_is_saved_without_being_migrated() {
     let restored = Gateway::open(config).await.unwrap();
     let database = restored.store.database();
     assert_eq!(database.newest_mails(None, 99).await.unwrap(), source.newest_mails(None, 99).await.unwrap());
-    assert_eq!(database.api_keys().await.unwrap(), source.api_keys().await.unwrap());
+    source.close().await;
+    let migrated_source = Database::open(&source_address).await.unwrap();
+    assert_eq!(database.api_keys().await.unwrap(), migrated_source.api_keys().await.unwrap());
 }
 
 #[tokio::test]

@@ -93,7 +93,10 @@ async fn check_database_state(
     }];
     let version = database.schema_version().await?;
     if version < schema::CURRENT {
-        let message = format!("the database has schema {version}, and this program uses {}", schema::CURRENT);
+        let message = format!(
+            "the database has schema {version}, and this program uses {}, so the stored files were not checked",
+            schema::CURRENT
+        );
         findings.push(check.finding(
             Severity::Note,
             message,
@@ -123,15 +126,16 @@ async fn check_database_state(
     }
     findings.extend(check_decryption(config, &database.sample_secrets().await?));
     let cipher = StorageCipher::open(&config.keys, &config.recovery).ok();
-    let store = cipher.map(|cipher| Store::new(database, files, cipher));
-    if let Some(store) = store.as_ref().filter(|_| version >= schema::CURRENT)
+    let store =
+        cipher.filter(|_| version >= schema::CURRENT).map(|cipher| Store::new(database, files, cipher));
+    if let Some(store) = &store
         && let Err(error) = store.identify_file_store().await
     {
         let advice = "the gateway is unhealthy until this is fixed: see docs/gateway/outages.md";
         findings.push(Check { name: "files", subject: "" }.failure(format!("{error:#}"), advice));
         return Ok((findings, None));
     }
-    if let Some(store) = store.as_ref().filter(|_| version >= schema::CURRENT)
+    if let Some(store) = &store
         && let Err(error) = Box::pin(store.expect_current_database()).await
     {
         findings.push(check.failure(format!("{error:#}"), "see docs/gateway/restore.md"));

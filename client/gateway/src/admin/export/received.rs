@@ -1,14 +1,15 @@
 //! Exports a mail's recipient's side: what his page would give him without a second factor, and no more.
 
 use anyhow::Context as _;
-use fairpost::{Proof, Verdict};
+use fairpost::Verdict;
 
 use super::{CERTIFICATE_FILE, Export, Files, PROOF_FILE, create_index, directory_name};
 use crate::common::concurrently;
 use crate::delivery::answer::{RecipientAgent, documents};
-use crate::delivery::evidence::{self, inbound};
+use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::received::enter_unchecked_among;
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{ReceivedMail, ReceivedObject, ReceivedStage, Stage, TimelineEventKind, spreadsheet_cell};
 use crate::storage::files::SpooledBuffer;
 
@@ -27,10 +28,16 @@ pub(super) async fn recipient_side(
     if let Some(entry) = store.received(exchange).await? {
         return Ok(Some(entry));
     }
-    let (Some(mail), Some(delivery)) =
-        (store.mail_by_exchange(exchange).await?, store.delivery_by_exchange(exchange).await?)
-    else {
-        return Ok(None);
+    let Some(delivery) = store.delivery_by_exchange(exchange).await? else { return Ok(None) };
+    let custody = store.mail_files(exchange, Reader::RecipientExport).await?.custody().clone();
+    let side = ReceivedMail {
+        pickup_verdict: delivery.token.as_ref().and(delivery.verdict).and_then(Verdict::from_code),
+        ..ReceivedMail::of_pickup(&delivery, custody.is_guarded())
+    };
+    let Some(mail) = store.mail_by_exchange(exchange).await? else {
+        return Ok(custody
+            .has_removed_sender()
+            .then_some(ReceivedMail { recorded_stage: ReceivedStage::ACCEPTED, ..side }));
     };
     if !matches!(mail.stage, Stage::Sent | Stage::Accepted | Stage::Refused) {
         let timeline = store.timeline_without_outages(exchange).await?;
@@ -38,23 +45,12 @@ pub(super) async fn recipient_side(
             return Ok(None);
         }
     }
-    let recorded_stage = match mail.stage {
-        Stage::Sealed | Stage::Sent if mail.undecidable_since().is_some() => ReceivedStage::Unknown,
-        Stage::Sealed | Stage::Sent => ReceivedStage::Open,
-        Stage::Accepted => ReceivedStage::ACCEPTED,
-        Stage::Refused => ReceivedStage::Decided(Verdict::Refused),
-        Stage::Expired => ReceivedStage::Decided(Verdict::Expired),
-        Stage::Withdrawn | Stage::Undeliverable => ReceivedStage::Decided(Verdict::Withdrawn),
+    let recorded_stage = match mail.stage.verdict() {
+        Some(verdict) => ReceivedStage::Decided(verdict),
+        None if mail.undecidable_since().is_some() => ReceivedStage::Unknown,
+        None => ReceivedStage::Open,
     };
-    // An archived mail no longer says whether it had a second factor.
-    let is_guarded = mail.options.needs_one_time_key() || mail.is_archived;
-    Ok(Some(ReceivedMail {
-        protocol: mail.protocol,
-        recorded_stage,
-        decided: mail.decided,
-        pickup_verdict: delivery.token.as_ref().and(delivery.verdict).and_then(Verdict::from_code),
-        ..ReceivedMail::of_pickup(&delivery, is_guarded)
-    }))
+    Ok(Some(ReceivedMail { protocol: mail.protocol, recorded_stage, decided: mail.decided, ..side }))
 }
 
 impl Export<'_> {
@@ -106,24 +102,34 @@ impl Export<'_> {
 }
 
 async fn letter(agent: &RecipientAgent, mail: &ReceivedMail) -> Files {
-    let letter = Box::pin(documents::received_letter(agent, mail)).await;
-    vec![("letter.eml".into(), letter.map(|letter| letter.map(Into::into)).map_err(Into::into))]
+    let read = async {
+        let files = agent.gateway.store.mail_files(&mail.exchange, Reader::RecipientExport).await?;
+        Ok(Box::pin(documents::received_letter(&agent.gateway, &files)).await?.map(Into::into))
+    };
+    vec![("letter.eml".into(), read.await)]
 }
 
 async fn files(agent: &RecipientAgent, mail: &ReceivedMail, includes_content: bool) -> Files {
     let json = serde_json::to_vec(&ReceivedObject::new(mail)).map(|json| Some(json.into()));
     let mut files: Files = vec![("mail.json".into(), json.map_err(Into::into))];
-    if !mail.withholds_certificate() {
+    let stored_files = match agent.gateway.store.mail_files(&mail.exchange, Reader::RecipientExport).await {
+        Ok(stored_files) => stored_files,
+        Err(error) => return vec![(CERTIFICATE_FILE.into(), Err(error.into()))],
+    };
+    if stored_files.may_read(MailFile::Evidence) {
         let is_proved = mail.decided.is_some() || mail.pickup_verdict.is_some();
         let require_file = |file: anyhow::Result<Option<SpooledBuffer>>| match file? {
             None if !is_proved => Ok(None),
             file => file.context("the gateway has no proof of the outcome, or not yet").map(Some),
         };
-        let certificate = Box::pin(documents::received_certificate(agent, mail, includes_content)).await;
+        let certificate =
+            Box::pin(documents::received_certificate(agent, &stored_files, mail, includes_content)).await;
         files.push((CERTIFICATE_FILE.into(), require_file(certificate)));
-        let proof = inbound::stored_proof(&agent.gateway, &mail.exchange).await;
-        let without_key = |proof| Proof { disclosure: None, ..proof }.to_bytes().into();
-        files.push((PROOF_FILE.into(), require_file(proof.map(|proof| proof.map(without_key)))));
+        let proof = documents::received_proof(&agent.gateway, &stored_files).await;
+        files.push((
+            PROOF_FILE.into(),
+            require_file(proof.map(|proof| proof.map(|proof| proof.to_bytes().into()))),
+        ));
     }
     files
 }

@@ -62,7 +62,7 @@ impl TestSite {
         }
         let now = millis(fairpost::now());
         let at = |hours| now + hours * 3_600_000;
-        let update = format!("DELETE FROM event_feed; UPDATE file_store SET probed = {}", at(recorded_hours));
+        let update = format!("DELETE FROM generation; UPDATE file_store SET probed = {}", at(recorded_hours));
         gateway.store.execute_sql(&update).await;
         for hours in file_hours {
             let time = fairpost::Timestamp::from_millis(at(*hours).try_into().unwrap()).unwrap();
@@ -143,7 +143,7 @@ async fn check_ordinary_events(site: TestSite) {
     // A crash or a power cut before the file is written, and a probe with a fast clock.
     let year = millis(fairpost::Timestamp::EPOCH.plus(Span::from_seconds(365 * 86_400)));
     for statement in [
-        "UPDATE event_feed SET last_number = last_number + 1".to_owned(),
+        "UPDATE generation SET number = number + 1".to_owned(),
         format!("UPDATE file_store SET probed = probed + {year}"),
     ] {
         gateway.store.execute_sql(&statement).await;
@@ -183,7 +183,7 @@ async fn check_running_gateway(site: TestSite) {
         is_ready.await.unwrap();
         let refusal = backup::expect_unused_files(&config).await.unwrap_err();
         assert!(refusal.to_string().contains("a gateway is running"), "{refusal:#}");
-        gateway.store.execute_sql("UPDATE event_feed SET last_number = 0").await;
+        gateway.store.execute_sql("UPDATE generation SET number = 0").await;
     });
     assert!(result.unwrap_err().is::<OlderDatabase>());
     backup::expect_unused_files(&config).await.unwrap();

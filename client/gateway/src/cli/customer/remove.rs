@@ -18,10 +18,9 @@ use crate::cli::{ConfigArgs, Exit, OwnerArgs, block_on};
 /// what is kept elsewhere.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer remove --dry-run anna@example.org\n\n\
-    Without --yes or --dry-run, it shows what it would erase, and exits with 1. An erasure can't be undone, and the \
-    links to the customer's mails stop working, except for a customer who has accepted one. A mail on hold stops \
-    the erasure. Close the account in Postfix first: a new \
-    mail from this address creates a new identity.")]
+    Without --yes or --dry-run, it shows what it would erase, and exits with 1. An erasure can't be undone. The links \
+    to the customer's mails stop working, but an accepted letter stays with its recipient until the date that he was \
+    told. A mail on hold stops the erasure. Close the account in Postfix first: a new mail from this address creates a new identity.")]
 pub(in crate::cli) struct Remove {
     #[command(flatten)]
     config: ConfigArgs,
@@ -98,15 +97,14 @@ impl Remove {
         let data = store.personal_data_in(address, ownership_period).await?;
         // A file without a row can't be attributed to one of the domain's owners, so it is erased with the latest
         // owner's data.
-        let mut orphaned_files = Vec::new();
+        let mut orphans = Vec::new();
         if ownership_period
             == (OwnerArgs { former: None }).ownership_period(&gateway, address.domain()).await?
         {
-            orphaned_files =
-                store.orphaned_files_in(address, |sender| gateway.config.is_customer(sender)).await?;
+            orphans = store.orphans_of(address, |sender| gateway.config.is_customer(sender)).await?;
         }
         ensure!(
-            data != PersonalData::default() || !orphaned_files.is_empty(),
+            data != PersonalData::default() || !orphans.is_empty(),
             "the gateway has no data about {address} that it can erase: `fairpost-gateway customer list` shows its \
              customers, and --former selects a closed account"
         );
@@ -141,7 +139,7 @@ impl Remove {
             gateway.store.check_files_match_database().await?;
             let action = Action::new("customer remove", address).option("--former", self.account.former);
             action.flag("--force", self.force).flag("--yes", true).record(store.database()).await?;
-            gateway.store.files().remove_all(&orphaned_files).await?;
+            store.remove_orphans(&orphans).await?;
             gateway.store.erase_in(address, ownership_period).await?;
         }
         let clusters = gateway.clusters.iter().map(|cluster| Retention {
@@ -154,12 +152,12 @@ impl Remove {
             address,
             erased,
             data,
-            orphaned_files: orphaned_files.len(),
+            orphaned_files: orphans.iter().map(|orphan| orphan.files.len()).sum(),
             certified_until,
             evidence_days: gateway.config.evidence_days(),
             has_other_owners: ownership_period.from > fairpost::Timestamp::EPOCH
                 || self.account.former.is_some(),
-            has_bucket: gateway.store.files().are_far(),
+            has_bucket: store.has_bucket(),
             clusters,
         })
     }
@@ -202,9 +200,16 @@ fn render_report(report: &Report) -> String {
             data.mails_of_others
         ));
     }
+    if data.letters_with_recipients > 0 {
+        text.push_str(&format!(
+            "- {} letters from this address that their recipients have accepted, until the date that each was told.\n",
+            data.letters_with_recipients
+        ));
+    }
     text.push_str(&format!(
         "- In the register of any customer who received a mail from this address: its evidence, until {keep_days} \
-         days after the deadline, and for keep_days an accepted letter. `fairpost-gateway mail erase` erases one.\n"
+         days after the deadline, and for keep_days an accepted letter. `fairpost-gateway mail find --all ADDRESS` \
+         lists the mails that stay, and `fairpost-gateway mail erase` erases a letter.\n"
     ));
     text.push_str(&format!(
         "- The address, encrypted, in any mail that this user sent from a shared mailbox: that mailbox's records, \

@@ -30,10 +30,13 @@ use tokio::task::spawn_blocking;
 use super::RecipientAgent;
 use super::cluster_and_smtp_calls::{ClusterRequestError, RecipientRequest};
 use crate::common::metrics::{self, RecipientPageEvent};
+use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::withdraw::{self, Withdrawal};
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{DeliveryReport, MailForPickup, domain};
 use crate::services::user_certificate_ca;
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::mail_files::MailFiles;
 
 /// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more
 /// than any grace period.
@@ -103,7 +106,8 @@ async fn sign_and_submit(
     credentials: Credentials,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
     let now = fairpost::now();
-    let Some(sealed_file) = agent.gateway.store.files().read_usable(&delivery.sealed_file()).await? else {
+    let files = agent.gateway.store.mail_files(&delivery.exchange, Reader::Gateway).await?;
+    let Some(sealed_file) = files.read_usable(MailFile::Sealed).await? else {
         return Ok(AcceptOrDeclineResult::FileLost);
     };
     let mail = parse_sealed_mail(sealed_file).await?;
@@ -253,11 +257,8 @@ pub(crate) async fn prove(agent: &RecipientAgent, delivery: &MailForPickup) -> a
     Ok(agent.backend.prove(&delivery.cluster, &identity, &mail).await?)
 }
 
-pub(crate) async fn sealed_file(
-    agent: &RecipientAgent,
-    delivery: &MailForPickup,
-) -> Result<SpooledBuffer, DecryptMailError> {
-    agent.gateway.store.files().read_usable(&delivery.sealed_file()).await?.ok_or(DecryptMailError::FileLost)
+pub(crate) async fn sealed_file(files: &MailFiles) -> Result<SpooledBuffer, DecryptMailError> {
+    files.read_usable(MailFile::Sealed).await?.ok_or(DecryptMailError::FileLost)
 }
 
 async fn parse_sealed_mail(sealed_file: SpooledBuffer) -> anyhow::Result<SealedMail> {
@@ -269,7 +270,8 @@ async fn load_mail_and_identity(
     agent: &RecipientAgent,
     delivery: &MailForPickup,
 ) -> Result<(SealedMail, Arc<Identity>), DecryptMailError> {
-    let mail = parse_sealed_mail(sealed_file(agent, delivery).await?).await?;
+    let files = agent.gateway.store.mail_files(&delivery.exchange, Reader::Gateway).await;
+    let mail = parse_sealed_mail(sealed_file(&files.map_err(anyhow::Error::from)?).await?).await?;
     let identity = recipient_identity(agent, delivery, &mail, None).await?;
     Ok((mail, identity.ok_or(DecryptMailError::FileLost)?))
 }
@@ -287,7 +289,7 @@ pub(crate) async fn prove_fraud(
 
 /// Decrypts an accepted mail, and returns its exact content, positioned at its start.
 pub(crate) async fn open(
-    agent: &RecipientAgent,
+    gateway: &Gateway,
     delivery: &MailForPickup,
     sealed: SpooledBuffer,
 ) -> Result<Spool, DecryptMailError> {
@@ -296,7 +298,6 @@ pub(crate) async fn open(
     let token =
         Token::parse(token).context("cannot parse the mail's decryption token stored in the database")?;
     let mail = parse_sealed_mail(sealed).await?;
-    let gateway = &agent.gateway;
     let identity = match (mail.terms().recipient.key, &delivery.identity) {
         // Under CMP1 the token alone decrypts, so any key will do.
         (None, _) => Arc::new(Identity::generate(delivery.recipient.clone())),

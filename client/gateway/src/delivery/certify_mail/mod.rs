@@ -47,8 +47,9 @@ use tokio::task::spawn_blocking;
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 pub use crate::model::WaivedAuthFactor;
-use crate::model::{Mail, MailOptions, Repetition, Stage, domain, opening_file, random_id, sealed_file};
+use crate::model::{Mail, MailOptions, Repetition, Stage, domain, random_id};
 use crate::storage::files::{EncryptingWriter, SpooledBuffer};
+use crate::storage::store::mail_files::SubmittedFiles;
 pub(crate) use daily_limit::DailyLimit;
 use deadline::Deadline;
 use header_tap::HeaderTap;
@@ -331,7 +332,7 @@ async fn seal(
     gateway: &Gateway,
     validated: ValidatedMail,
     plan: SealingPlan,
-) -> Result<(Mail, Vec<u8>, Option<Vec<u8>>), SubmissionRejection> {
+) -> Result<(Mail, SubmittedFiles, Vec<u8>, Option<Vec<u8>>), SubmissionRejection> {
     let ValidatedMail {
         sender, recipient, mut draft, size, language, subject, message_id, fingerprint, ..
     } = validated;
@@ -345,8 +346,8 @@ async fn seal(
     let (signer, recipient_identity) =
         choose_signer(gateway, &recipient, &plan, &trust).await.context("cannot get the recipient's keys")?;
     let inputs = SealingInputs { identity, signer, recipient, trust, deadline: plan.deadline };
-    let files = gateway.store.files();
-    let (mut sealed_part, mut opening) = (HeaderTap::new(files.writer(size)?), files.writer(size)?);
+    let store = &gateway.store;
+    let (mut sealed_part, mut opening) = (HeaderTap::new(store.file_writer(size)?), store.file_writer(size)?);
     let sealing = spawn_blocking(move || {
         let sealed = inputs.seal(&mut draft, &mut sealed_part, &mut opening)?;
         let (attachments, mut letter_hash) = (FileList::read(&mut draft)?, IoWrapper(Sha256::new()));
@@ -359,19 +360,12 @@ async fn seal(
     let exchange = sealed.exchange.to_string();
     let opening_days = gateway.config.opening_days_for(&sender, &plan.options);
     let needs_opening = opening_days != Some(0) || !plan.options.is_silent;
-    let (sealed_name, opening_name) = (sealed_file(&exchange), opening_file(&exchange));
-    let store_opening =
-        async { if needs_opening { files.finish_and_put(&opening_name, opening).await } else { Ok(()) } };
-    let store_files = async {
-        quota::reserve(gateway, domain(&sender), &exchange, size).await?;
-        let (stored_part, stored_opening) =
-            tokio::join!(files.finish_and_put(&sealed_name, sealed_part), store_opening);
-        Ok(stored_part.and(stored_opening)?)
-    };
-    if let Err(rejection) = Box::pin(store_files).await {
-        gateway.store.discard_submission(&exchange).await?;
+    if let Err(rejection) = Box::pin(quota::reserve(gateway, domain(&sender), &exchange, size)).await {
+        store.free_quota(&exchange).await.context("cannot update the quota")?;
         return Err(rejection);
     }
+    let files =
+        Box::pin(store.put_submission(&exchange, sealed_part, needs_opening.then_some(opening))).await?;
     let mail = Mail {
         id: random_id(),
         fingerprint,
@@ -388,11 +382,12 @@ async fn seal(
         expires: sealed.terms.expires,
         stage: Stage::Sealed,
         decided: None,
-        detail: String::new(),
+        bounce: None,
         posted: None,
         is_archived: false,
         undecidable: None,
         is_link_disabled: false,
+        is_account_closed: false,
         options: MailOptions {
             attachments,
             letter_sha256: Some(letter_sha256),
@@ -400,7 +395,7 @@ async fn seal(
             ..plan.options
         },
     };
-    Ok((mail, header, recipient_identity))
+    Ok((mail, files, header, recipient_identity))
 }
 
 struct SealingInputs {

@@ -16,6 +16,8 @@ use crate::model::{
     MAX_CONCURRENT_MAIL_BYTES, Mail, MailForPickup, OptionDigests, Repetition, Task, random_id,
 };
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::mail_files::SubmittedFiles;
+use crate::storage::store::mails::FailedInsert;
 
 /// The copies of a mail that a request may prepare at once. One is always its own. All requests share the others, so
 /// several batches need little more of the scanner and of `TMPDIR` than if each sent one mail at a time.
@@ -69,13 +71,8 @@ impl<'g> PreparedMails<'g> {
     /// Removes the files of the mails that were not committed.
     pub(crate) async fn discard_rest(self) {
         for mail in self.mails {
-            if let Ok(Pending::New(sealed)) = mail
-                && let Err(error) = self.gateway.store.discard_submission(&sealed.mail.exchange).await
-            {
-                tracing::warn!(
-                    exchange = sealed.mail.exchange,
-                    "cannot remove the files of an unsent mail: {error:#}"
-                );
+            if let Ok(Pending::New(sealed)) = mail {
+                self.gateway.store.discard_submission(sealed.files).await;
             }
         }
     }
@@ -96,6 +93,7 @@ pub(super) struct AdmittedMail {
 /// A mail whose files are stored, and that has no row yet.
 pub(super) struct SealedMail {
     mail: Mail,
+    files: SubmittedFiles,
     header: Vec<u8>,
     /// The recipient's, if it is for this mail alone.
     identity: Option<Vec<u8>>,
@@ -109,8 +107,8 @@ impl Pending<AdmittedMail> {
             Self::New(admitted) => *admitted,
         };
         let option_digests = validated.option_digests.clone();
-        let (mail, header, identity) = Box::pin(seal(gateway, validated, plan)).await?;
-        Ok(Pending::New(Box::new(SealedMail { mail, header, identity, option_digests })))
+        let (mail, files, header, identity) = Box::pin(seal(gateway, validated, plan)).await?;
+        Ok(Pending::New(Box::new(SealedMail { mail, files, header, identity, option_digests })))
     }
 }
 
@@ -120,23 +118,24 @@ impl Pending<SealedMail> {
         self,
         gateway: &Gateway,
     ) -> Result<(Mail, Option<Repetition>), SubmissionRejection> {
-        let SealedMail { mail, header, identity, option_digests } = match self {
+        let SealedMail { mail, files, header, identity, option_digests } = match self {
             Self::Repeated(mail, repetition) => return Ok((*mail, Some(repetition))),
             Self::New(sealed) => *sealed,
         };
         let (store, limit) = (&gateway.store, DailyLimit::of(gateway, &mail.sender, &mail.options));
         if let Err(rejection) = Box::pin(limit.reserve()).await {
-            store.discard_submission(&mail.exchange).await?;
+            store.discard_submission(files).await;
             return Err(rejection);
         }
-        let is_new = Box::pin(insert(gateway, &mail, &header, identity)).await;
-        if let Ok(true) = is_new {
-            return Ok((mail, None));
+        let insertion = Box::pin(insert(gateway, &mail, &header, identity)).await;
+        match insertion {
+            Ok(true) => return Ok((mail, None)),
+            // These files stay, since they may now be a mail's.
+            Err(FailedInsert { may_be_stored: true, .. }) => {}
+            Ok(false) | Err(_) => store.discard_submission(files).await,
         }
         Box::pin(limit.release()).await?;
-        // After an error the files stay, since the transaction may have been committed.
-        is_new?;
-        store.discard_submission(&mail.exchange).await?;
+        insertion.map_err(|failure| failure.error).context("cannot store the mail")?;
         let earlier_mail = store.mail_by_fingerprint(&mail.fingerprint).await;
         let earlier_mail = earlier_mail
             .context("cannot look up the mail in the database")?
@@ -152,7 +151,7 @@ async fn insert(
     mail: &Mail,
     header: &[u8],
     identity: Option<Vec<u8>>,
-) -> anyhow::Result<bool> {
+) -> Result<bool, FailedInsert> {
     let is_for_customer = gateway.config.is_customer(&mail.recipient);
     let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
     tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
@@ -161,8 +160,7 @@ async fn insert(
     let has_pickup_here =
         mail.protocol == Protocol::Cmp1 || mail.options.needs_one_time_key() || is_for_customer;
     let delivery = has_pickup_here.then(|| mail_for_pickup(mail, identity));
-    let is_new = gateway.store.add_sealed_mail(mail, Some(header), delivery.as_ref(), &tasks).await;
-    is_new.context("cannot store the mail")
+    gateway.store.add_sealed_mail(mail, Some(header), delivery.as_ref(), &tasks).await
 }
 
 /// The mail as its recipient sees it.

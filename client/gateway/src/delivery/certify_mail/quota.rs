@@ -53,7 +53,7 @@ pub(crate) async fn check_quota_for_all(
     check_quota(gateway, domain, bytes_under_quota, 1).await
 }
 
-/// Charges a mail to the quota before its files are stored. After an error the caller must discard the submission.
+/// Charges a mail to the quota before its files are stored. After an error the caller must free it again.
 pub(super) async fn reserve(
     gateway: &Gateway,
     domain: &str,

@@ -1,6 +1,6 @@
 //! Writes and seals one delivery certificate, within a memory budget.
 
-use std::io::{Read as _, Seek as _};
+use std::io::Read as _;
 use std::num::NonZero;
 use std::sync::LazyLock;
 use std::thread::available_parallelism;
@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use fairpost::delivery_certificate::{self, Certificate, Event, EventKind, Statement};
 use fairpost::internal::authentication::Method;
 use fairpost::{Address, PostingProof, Proof, Timestamp};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::answer_record::AnswerRecord;
@@ -18,11 +18,9 @@ use super::{ProofOrigin, statements};
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, PROGRAM_LOGIN, Stage, TimelineEventKind};
+use crate::storage::certificates::reserve_memory;
 use crate::storage::files::SpooledBuffer;
 
-/// The memory budget, in MiB, for all certificates being generated, since many large mails can be accepted at once.
-const MAX_MIB: u32 = 256;
-static MEMORY_BUDGET: Semaphore = Semaphore::const_new(MAX_MIB as usize);
 /// One certificate is laid out on each core at most: more threads would only crowd out submissions and pages.
 static CPU_PERMITS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, NonZero::get)));
@@ -210,19 +208,6 @@ pub(super) async fn write(
     }
 }
 
-/// Returns a stored certificate, and whether the mail's opening is inside.
-pub(super) async fn embeds_opening(mut pdf: SpooledBuffer) -> anyhow::Result<(SpooledBuffer, bool)> {
-    let memory_permit = reserve_memory(3 * pdf.size()?).await?;
-    let read = move || {
-        let _memory_permit = memory_permit;
-        let has_opening =
-            matches!(delivery_certificate::read(&mut pdf), Ok(Some(files)) if files.opening.is_some());
-        pdf.rewind()?;
-        Ok((pdf, has_opening))
-    };
-    spawn_blocking(read).await?
-}
-
 /// The authentication method for a second factor's name or `PROGRAM_LOGIN`; an empty name stands for the code by mail
 /// alone.
 pub(crate) fn authentication_method(factor: &str) -> Method {
@@ -232,26 +217,5 @@ pub(crate) fn authentication_method(factor: &str) -> Method {
         "oidc" => Method::OpenIdConnect,
         PROGRAM_LOGIN => Method::Program,
         _ => Method::EmailCode,
-    }
-}
-
-/// Waits until this many bytes of the budget are free. A request larger than the budget gets all of it.
-async fn reserve_memory(bytes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
-    let mebibytes = u32::try_from(bytes >> 20).unwrap_or(MAX_MIB).saturating_add(1).min(MAX_MIB);
-    Ok(MEMORY_BUDGET.acquire_many(mebibytes).await?)
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt as _;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn large_certificates_wait_for_memory() {
-        let all = reserve_memory(u64::MAX).await.unwrap();
-        assert!(reserve_memory(0).now_or_never().is_none());
-        drop(all);
-        drop(reserve_memory(0).await.unwrap());
     }
 }

@@ -14,8 +14,10 @@ use fairpost_proto::{mail_sealing, sealed_mail_header};
 use super::ProofOrigin;
 use crate::delivery::gateway::Gateway;
 use crate::model::Mail;
+use crate::model::custody::{MailFile, Reader};
 use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::mail_files::MailFiles;
 use crate::storage::store::polls::PollState;
 
 /// What a request to the cluster about one mail needs: the cluster, the sender's identity and the mail's header.
@@ -59,8 +61,9 @@ async fn load_header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMai
         return Ok(SealedMail::read_header(header.as_slice())?);
     }
     // Earlier versions stored the header only in files.
-    for name in [mail.header_file(), mail.sealed_file()] {
-        let file = store.files().read_usable(&name).await?;
+    let files = store.mail_files(&mail.exchange, Reader::Gateway).await?;
+    for kind in [MailFile::Header, MailFile::Sealed] {
+        let file = files.read_usable(kind).await?;
         let header = file.and_then(|file| SealedMail::read_header(BufReader::new(file)).ok());
         if let Some(header) = header.filter(|header| header.exchange().to_string() == mail.exchange) {
             store.store_sealed_header(&mail.exchange, &header.header()).await?;
@@ -68,8 +71,9 @@ async fn load_header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMai
         }
     }
     let posting = store.posting_proof(&mail.exchange).await?;
-    let posting =
-        posting.with_context(|| format!("the file {} is missing or damaged", mail.sealed_file()))?;
+    let posting = posting.with_context(|| {
+        format!("the file {} is missing or damaged", MailFile::Sealed.name(&mail.exchange))
+    })?;
     let (nro, mut header) = (Signed::parse(ProofOrigin::of(&posting, &mail.exchange)?.nro)?, Vec::new());
     mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut header)?;
     Ok(SealedMail::read_header(header.as_slice())?)
@@ -77,13 +81,28 @@ async fn load_header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMai
 
 /// A mail's proof, which is fetched again if its file is missing or damaged. `None` if the mail has no verdict, or the
 /// cluster does not supply the proof now.
-pub(crate) async fn proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
+pub(crate) async fn proof(
+    gateway: &Gateway,
+    mail: &Mail,
+    reader: Reader,
+) -> anyhow::Result<Option<SpooledBuffer>> {
+    read_or_fetch_proof(gateway, mail, &gateway.store.mail_files(&mail.exchange, reader).await?).await
+}
+
+pub(super) async fn read_or_fetch_proof(
+    gateway: &Gateway,
+    mail: &Mail,
+    files: &MailFiles,
+) -> anyhow::Result<Option<SpooledBuffer>> {
     let mut bytes = Vec::new();
-    if let Some(mut file) = gateway.store.files().read_intact(&mail.proof_file()).await? {
+    if let Some(mut file) = files.read_intact(MailFile::Proof).await? {
         file.read_to_end(&mut bytes)?;
     }
-    if mail.stage.is_end() && ProofOrigin::of(&bytes, &mail.exchange).is_err() {
-        match Box::pin(refetch_proof(gateway, mail)).await {
+    if mail.stage.is_end()
+        && files.may_read(MailFile::Proof)
+        && ProofOrigin::of(&bytes, &mail.exchange).is_err()
+    {
+        match Box::pin(refetch_proof(gateway, mail, files)).await {
             Ok(fetched) => bytes = fetched,
             Err(error) => tracing::warn!(mail = mail.id, "cannot fetch a lost proof again: {error:#}"),
         }
@@ -93,23 +112,23 @@ pub(crate) async fn proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Opti
 
 /// Like [`proof`], parsed. `None` also if the file is no proof of this mail.
 pub(crate) async fn parsed_proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Proof>> {
-    let Some(mut file) = Box::pin(proof(gateway, mail)).await? else { return Ok(None) };
+    let Some(mut file) = Box::pin(proof(gateway, mail, Reader::Gateway)).await? else { return Ok(None) };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     let trust = ProofOrigin::of(&bytes, &mail.exchange).and_then(|origin| origin.trust(&gateway.clusters));
     Ok(trust.ok().and_then(|trust| Proof::parse_with(&bytes, &trust).ok()))
 }
 
-async fn refetch_proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Vec<u8>> {
+async fn refetch_proof(gateway: &Gateway, mail: &Mail, files: &MailFiles) -> anyhow::Result<Vec<u8>> {
     let query = MailOutcomeQuery::open(gateway, mail).await?;
     // Fail fast, since a user may be waiting for a download.
     ensure!(query.cluster.client.reachable_servers().await > 0, "the cluster can't be reached");
     let bytes = query.fetch_proof().await?.0.to_bytes();
-    gateway.store.files().put(&mail.proof_file(), bytes.clone()).await?;
+    files.put(MailFile::Proof, bytes.clone()).await?;
     tracing::warn!(
         mail = mail.id,
         "{} was missing or damaged, and has been fetched again",
-        mail.proof_file()
+        MailFile::Proof.name(&mail.exchange)
     );
     Ok(bytes)
 }

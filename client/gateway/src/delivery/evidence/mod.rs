@@ -5,7 +5,7 @@
 //! | of posting | the proof of posting, the reference, and the opening or its hashes | not stored |
 //! | of posting, without content | the proof of posting | not stored |
 //! | full | both proofs, the timeline, and the letter: the sealed mail if accepted, else the opening | `keep_days` |
-//! | of an archived mail | both proofs, the timeline, and the hashes of the letter and its attachments | not stored |
+//! | with hashes | both proofs, the timeline, and the hashes of the letter and its attachments | not stored |
 //! | without content | both proofs and the timeline, but not the key of a CMP2 mail | `evidence.keep_days` |
 //!
 //! # Guarantees
@@ -21,7 +21,6 @@ mod answer_record;
 mod certificate_pdf;
 mod cluster_query;
 pub(crate) mod inbound;
-mod old_openings;
 mod origin;
 mod statements;
 mod timeline;
@@ -34,14 +33,17 @@ use fairpost::{Identity, PostingProof, Proof, SealedMail, Spool, client};
 use fairpost_mime::mime::FileList;
 
 use crate::delivery::gateway::Gateway;
-use crate::model::{Mail, MailForPickup, Stage};
+use crate::model::custody::{MailFile, MailRows, Reader};
+use crate::model::{Mail, Stage};
 use crate::services::clusters::Cluster;
+use crate::storage::certificates::embeds_opening;
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::mail_files::MailFiles;
 pub(crate) use answer_record::is_answer_unrecorded;
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 pub(crate) use certificate_pdf::{SealUnavailable, authentication_method, map_with_seal, with_seal_timeout};
+use cluster_query::read_or_fetch_proof;
 pub(crate) use cluster_query::{MailOutcomeQuery, parsed_proof, proof};
-pub(crate) use old_openings::remove_old_openings;
 pub(crate) use origin::ProofOrigin;
 
 /// A larger opening is not put into a certificate of posting, which is made again for each request.
@@ -71,7 +73,7 @@ impl SenderCertificate {
 
     /// A stored certificate whose mail is unknown.
     pub(crate) async fn of_stored(pdf: SpooledBuffer) -> anyhow::Result<Self> {
-        let (pdf, discloses_letter) = certificate_pdf::embeds_opening(pdf).await?;
+        let (pdf, discloses_letter) = embeds_opening(pdf).await?;
         Ok(Self { pdf, discloses_letter })
     }
 
@@ -121,12 +123,16 @@ pub(crate) fn can_embed_in_posting(opening: &SpooledBuffer) -> bool {
 pub(crate) async fn posting_certificate(
     gateway: &Gateway,
     mail: &Mail,
+    reader: Reader,
     includes_content: bool,
 ) -> anyhow::Result<Option<ProofOfPostingPdf>> {
+    let files = gateway.store.mail_files(&mail.exchange, reader).await?;
+    if !files.may_read(MailRows::SentRecord) {
+        return Ok(None);
+    }
     let details = CertifiedMailDetails::of_mail(mail);
     let Some(posting) = load_posting_proof(gateway, &details).await? else { return Ok(None) };
-    let opening =
-        if includes_content { gateway.store.files().read_intact(&mail.opening_file()).await? } else { None };
+    let opening = if includes_content { files.read_intact(MailFile::Opening).await? } else { None };
     let opening = opening.filter(can_embed_in_posting);
     let has_opening = opening.is_some();
     let mut inputs =
@@ -139,55 +145,75 @@ pub(crate) async fn posting_certificate(
     Ok(pdf.map(|pdf| ProofOfPostingPdf { pdf, has_opening }))
 }
 
-/// A mail's full delivery certificate, which is generated if it is missing. `None` if the mail has no verdict.
-pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SenderCertificate>> {
-    if mail.is_archived {
+/// The fullest delivery certificate that the reader may get, which is generated if it is missing. `None` if the mail
+/// has no verdict.
+pub(crate) async fn certificate(
+    gateway: &Gateway,
+    mail: &Mail,
+    reader: Reader,
+) -> anyhow::Result<Option<SenderCertificate>> {
+    let files = gateway.store.mail_files(&mail.exchange, reader).await?;
+    if mail.is_archived || !files.may_read(MailFile::Certificate) {
         // Without the proof's own file, the stored certificate is the last copy of the evidence.
-        let pdf = match certificate_without_mail(gateway, mail).await? {
+        let pdf = match write_with_hashes(gateway, mail, &files).await? {
             Some(pdf) => Some(pdf),
-            None => certificate_without_content(gateway, mail).await?,
+            None => load_without_content(gateway, mail, &files).await?,
         };
         return Ok(pdf.map(SenderCertificate::undisclosed));
     }
-    let Some(stored) = gateway.store.files().read_intact(&mail.certificate_file()).await? else {
-        return write_full_certificate(gateway, mail).await;
+    load_full_certificate(gateway, mail, &files).await
+}
+
+async fn load_full_certificate(
+    gateway: &Gateway,
+    mail: &Mail,
+    files: &MailFiles,
+) -> anyhow::Result<Option<SenderCertificate>> {
+    let Some(stored) = files.read_intact(MailFile::Certificate).await? else {
+        return write_full_certificate(gateway, mail, files).await;
     };
     if mail.stage == Stage::Accepted {
         return Ok(Some(SenderCertificate::undisclosed(stored)));
     }
-    let (pdf, discloses_letter) = certificate_pdf::embeds_opening(stored).await?;
+    let (pdf, discloses_letter) = embeds_opening(stored).await?;
     // An earlier release has stored it, or the opening has been restored since.
     if !discloses_letter
-        && gateway.store.files().read_usable(&mail.opening_file()).await?.as_ref().is_some_and(can_embed)
-        && let Some(replacement) = write_full_certificate(gateway, mail).await?
+        && files.read_usable(MailFile::Opening).await?.as_ref().is_some_and(can_embed)
+        && let Some(replacement) = write_full_certificate(gateway, mail, files).await?
     {
         return Ok(Some(replacement));
     }
     Ok(Some(SenderCertificate { pdf, discloses_letter }))
 }
 
-/// Like `certificate`, but generated again and not stored, so that the caller can change `mail.language`.
+/// Like `certificate` for the sender, but generated again and not stored, so that the caller can change
+/// `mail.language`.
 pub(crate) async fn unstored_certificate(
     gateway: &Gateway,
     mail: &Mail,
 ) -> anyhow::Result<Option<SenderCertificate>> {
-    if mail.is_archived {
-        return Ok(certificate_without_mail(gateway, mail).await?.map(SenderCertificate::undisclosed));
+    let files = gateway.store.mail_files(&mail.exchange, Reader::Sender).await?;
+    if mail.is_archived || !files.may_read(MailFile::Certificate) {
+        return Ok(write_with_hashes(gateway, mail, &files).await?.map(SenderCertificate::undisclosed));
     }
-    let Some(mut inputs) = load_proofs(gateway, mail).await? else { return Ok(None) };
-    add_content(gateway, mail, &mut inputs).await?;
+    let Some(mut inputs) = load_proofs(gateway, mail, &files).await? else { return Ok(None) };
+    add_content(mail, &files, &mut inputs).await?;
     let discloses_letter = inputs.opening.is_some();
     let pdf = certificate_pdf::write(gateway, &CertifiedMailDetails::of_mail(mail), inputs).await?;
     Ok(pdf.map(|pdf| SenderCertificate { pdf: pdf.into(), discloses_letter }))
 }
 
-async fn write_full_certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SenderCertificate>> {
-    let Some(mut inputs) = load_proofs(gateway, mail).await? else { return Ok(None) };
+async fn write_full_certificate(
+    gateway: &Gateway,
+    mail: &Mail,
+    files: &MailFiles,
+) -> anyhow::Result<Option<SenderCertificate>> {
+    let Some(mut inputs) = load_proofs(gateway, mail, files).await? else { return Ok(None) };
     let details = CertifiedMailDetails::of_mail(mail);
-    let is_complete = add_content(gateway, mail, &mut inputs).await?;
+    let is_complete = add_content(mail, files, &mut inputs).await?;
     let discloses_letter = inputs.opening.is_some();
     let pdf = if is_complete {
-        write_and_store(gateway, &details, inputs, &mail.certificate_file()).await?
+        write_and_store(gateway, files, MailFile::Certificate, &details, inputs).await?
     } else {
         // This certificate is not stored, since the missing sealed mail may still be restored.
         certificate_pdf::write(gateway, &details, inputs).await?.map(Into::into)
@@ -197,16 +223,16 @@ async fn write_full_certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
 
 /// Adds the letter to a full certificate's inputs. Returns `false` if an accepted mail's sealed part is missing.
 async fn add_content(
-    gateway: &Gateway,
     mail: &Mail,
+    files: &MailFiles,
     inputs: &mut DeliveryCertificateInputs,
 ) -> anyhow::Result<bool> {
-    let (files, is_accepted) = (gateway.store.files(), mail.stage == Stage::Accepted);
-    let name = if is_accepted { mail.sealed_file() } else { mail.opening_file() };
-    let mut letter = files.read_intact(&name).await?;
+    let is_accepted = mail.stage == Stage::Accepted;
+    let mut letter =
+        files.read_intact(if is_accepted { MailFile::Sealed } else { MailFile::Opening }).await?;
     // The stored certificate may have the last copy of the letter.
     if letter.is_none()
-        && let Some(stored) = files.read_intact(&mail.certificate_file()).await?
+        && let Some(stored) = files.read_intact(MailFile::Certificate).await?
         && let Ok(Some(embedded)) =
             tokio::task::spawn_blocking(|| fairpost::delivery_certificate::read(stored)).await?
     {
@@ -238,66 +264,92 @@ pub(crate) async fn certificate_without_mail(
     gateway: &Gateway,
     mail: &Mail,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
-    let Some(mut inputs) = load_proofs(gateway, mail).await? else { return Ok(None) };
-    statements::describe_mail(mail, &mut inputs);
-    inputs.provider_statements.push(Statement::ContentInOpening);
-    Ok(certificate_pdf::write(gateway, &CertifiedMailDetails::of_mail(mail), inputs)
-        .await?
-        .map(SpooledBuffer::from))
+    write_with_hashes(gateway, mail, &gateway.store.mail_files(&mail.exchange, Reader::Sender).await?).await
 }
 
-/// The certificate that anybody may get: it has no letter, subject, reference or hash.
+/// `None` unless the reader may get the sender's record, whose reference this certificate can have.
+async fn write_with_hashes(
+    gateway: &Gateway,
+    mail: &Mail,
+    files: &MailFiles,
+) -> anyhow::Result<Option<SpooledBuffer>> {
+    if !files.may_read(MailRows::SentRecord) {
+        return Ok(None);
+    }
+    let Some(mut inputs) = load_proofs(gateway, mail, files).await? else { return Ok(None) };
+    statements::describe_mail(mail, &mut inputs);
+    inputs.provider_statements.push(Statement::ContentInOpening);
+    Ok(certificate_pdf::write(gateway, &CertifiedMailDetails::of_mail(mail), inputs).await?.map(Into::into))
+}
+
+/// The certificate that can be passed on: it has no letter, subject, reference or hash.
 pub(crate) async fn certificate_without_content(
     gateway: &Gateway,
     mail: &Mail,
+    reader: Reader,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
-    let name = mail.evidence_file();
-    if let Some(stored) = gateway.store.files().read_intact(&name).await? {
+    load_without_content(gateway, mail, &gateway.store.mail_files(&mail.exchange, reader).await?).await
+}
+
+async fn load_without_content(
+    gateway: &Gateway,
+    mail: &Mail,
+    files: &MailFiles,
+) -> anyhow::Result<Option<SpooledBuffer>> {
+    if let Some(stored) = files.read_intact(MailFile::Evidence).await? {
         return Ok(Some(stored));
     }
-    let Some(inputs) = load_proofs_without_key(gateway, mail).await? else { return Ok(None) };
-    write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), inputs, &name).await
+    let Some(inputs) = load_proofs_without_key(gateway, mail, files).await? else { return Ok(None) };
+    write_and_store(gateway, files, MailFile::Evidence, &CertifiedMailDetails::of_mail(mail), inputs).await
 }
 
 /// The proof of the certificate without content.
 pub(crate) async fn proof_without_key(
     gateway: &Gateway,
     mail: &Mail,
+    reader: Reader,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
-    Ok(load_proofs_without_key(gateway, mail).await?.and_then(|inputs| Some(inputs.proof?.to_bytes().into())))
+    let files = gateway.store.mail_files(&mail.exchange, reader).await?;
+    let inputs = load_proofs_without_key(gateway, mail, &files).await?;
+    Ok(inputs.and_then(|inputs| Some(inputs.proof?.to_bytes().into())))
 }
 
 /// Generates and stores the delivery certificates of a mail at a final stage, unless they exist.
 pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
-    if !mail.is_archived {
-        certificate(gateway, mail).await?;
+    let files = gateway.store.mail_files(&mail.exchange, Reader::Gateway).await?;
+    if !mail.is_archived && files.may_read(MailRows::Details) {
+        load_full_certificate(gateway, mail, &files).await?;
     }
     // Generate it now, not when the mail is archived, so that its time stamp is close to the verdict.
-    certificate_without_content(gateway, mail).await.map(drop)
+    load_without_content(gateway, mail, &files).await.map(drop)
 }
 
 /// Replaces a mail's stored certificates by ones with its current timeline. If that fails, the old ones stay.
 pub(crate) async fn reissue(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
-    let Some(inputs) = load_proofs_without_key(gateway, mail).await? else { return Ok(()) };
+    let files = gateway.store.mail_files(&mail.exchange, Reader::Gateway).await?;
+    let Some(inputs) = load_proofs_without_key(gateway, mail, &files).await? else { return Ok(()) };
     gateway.store.check_files_match_database().await?;
-    if !mail.is_archived {
-        Box::pin(write_full_certificate(gateway, mail)).await?;
+    if !mail.is_archived && files.may_read(MailRows::Details) {
+        Box::pin(write_full_certificate(gateway, mail, &files)).await?;
     }
-    write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), inputs, &mail.evidence_file()).await?;
+    write_and_store(gateway, &files, MailFile::Evidence, &CertifiedMailDetails::of_mail(mail), inputs)
+        .await?;
     Ok(())
 }
 
-/// The recipient's delivery certificate for a customer's mail; `None` until the mail has reached a final stage here.
+/// The certificate for somebody other than the sender; `None` until the mail has reached a final stage here.
 pub(crate) async fn recipient_certificate(
     gateway: &Gateway,
     mail: &Mail,
+    reader: Reader,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
+    let files = gateway.store.mail_files(&mail.exchange, reader).await?;
     match mail.stage {
         Stage::Sealed | Stage::Sent => Ok(None),
-        Stage::Accepted if !mail.is_archived => {
-            Ok(certificate(gateway, mail).await?.map(|certificate| certificate.pdf))
+        Stage::Accepted if !mail.is_archived && files.may_read(MailFile::Certificate) => {
+            Ok(load_full_certificate(gateway, mail, &files).await?.map(|certificate| certificate.pdf))
         }
-        _ => certificate_without_content(gateway, mail).await,
+        _ => load_without_content(gateway, mail, &files).await,
     }
 }
 
@@ -305,11 +357,12 @@ pub(crate) async fn recipient_certificate(
 /// given if the accepted mail is too large to be embedded.
 pub(crate) async fn inbound_certificate(
     gateway: &Gateway,
-    delivery: &MailForPickup,
+    files: &MailFiles,
+    language: &str,
     proof: Proof,
     decrypted_mail: Option<Spool>,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
-    let sealed_mail = gateway.store.files().read(&delivery.sealed_file()).await?.filter(can_embed);
+    let sealed_mail = files.read(MailFile::Sealed).await?.filter(can_embed);
     let mut inputs =
         DeliveryCertificateInputs { proof: Some(proof), sealed_mail, ..DeliveryCertificateInputs::default() };
     if let Some(mut mail) = decrypted_mail {
@@ -321,30 +374,31 @@ pub(crate) async fn inbound_certificate(
         (inputs.subject, inputs.provider_statements) = tokio::task::spawn_blocking(describe).await??;
         inputs.provider_statements.push(Statement::ContentInSealedMail);
     }
-    write_and_store(
-        gateway,
-        &CertifiedMailDetails::of_inbound(&delivery.exchange, &delivery.language),
-        inputs,
-        &delivery.certificate_file(),
-    )
-    .await
+    let details = CertifiedMailDetails::of_inbound(files.exchange(), language);
+    write_and_store(gateway, files, MailFile::Certificate, &details, inputs).await
 }
 
 async fn write_and_store(
     gateway: &Gateway,
+    files: &MailFiles,
+    kind: MailFile,
     details: &CertifiedMailDetails<'_>,
     inputs: DeliveryCertificateInputs,
-    name: &str,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
     let Some(pdf) = certificate_pdf::write(gateway, details, inputs).await? else { return Ok(None) };
-    gateway.store.files().put(name, pdf).await?;
-    gateway.store.files().read(name).await
+    files.put(kind, pdf).await?;
+    files.read(kind).await
 }
 
-/// A certificate's inputs with only the mail's proofs; `None` if the mail has no verdict.
-async fn load_proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<DeliveryCertificateInputs>> {
+/// A certificate's inputs with only the mail's proofs; `None` if the mail has no verdict, or the reader may not get
+/// them.
+async fn load_proofs(
+    gateway: &Gateway,
+    mail: &Mail,
+    files: &MailFiles,
+) -> anyhow::Result<Option<DeliveryCertificateInputs>> {
     // The proof is stored before the stage changes, and only the stage says whether the mail was undeliverable.
-    let file = if mail.stage.is_end() { proof(gateway, mail).await? } else { None };
+    let file = if mail.stage.is_end() { read_or_fetch_proof(gateway, mail, files).await? } else { None };
     let Some(mut file) = file else { return Ok(None) };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
@@ -362,10 +416,16 @@ async fn load_proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<De
 async fn load_proofs_without_key(
     gateway: &Gateway,
     mail: &Mail,
+    files: &MailFiles,
 ) -> anyhow::Result<Option<DeliveryCertificateInputs>> {
-    Ok(load_proofs(gateway, mail).await?.map(|inputs| DeliveryCertificateInputs {
-        proof: inputs.proof.map(|proof| Proof { disclosure: None, ..proof }),
-        ..inputs
+    if !files.may_read(MailFile::Evidence) {
+        return Ok(None);
+    }
+    Ok(load_proofs(gateway, mail, &files.for_reader(Reader::Gateway)).await?.map(|inputs| {
+        DeliveryCertificateInputs {
+            proof: inputs.proof.map(|proof| Proof { disclosure: None, ..proof }),
+            ..inputs
+        }
     }))
 }
 

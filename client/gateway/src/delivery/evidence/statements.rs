@@ -17,17 +17,20 @@ pub(super) fn describe_mail(mail: &Mail, inputs: &mut DeliveryCertificateInputs)
         inputs.subject = non_empty(&mail.subject);
         statements.extend(non_empty(&mail.message_id).map(Statement::MessageId));
         statements.extend(mail.options.letter_sha256.map(Digest::new).map(Statement::LetterDigest));
-        let mut list = mail.options.attachments.clone();
-        if mail.is_archived {
-            // The names have been erased with the content.
-            (1..).zip(&mut list.files).for_each(|(number, file)| file.name = Some(format!("#{number}")));
-        }
-        statements.extend(attachments(&list));
+        let list = &mail.options.attachments;
+        statements.extend(if mail.is_archived { numbered_attachments(list) } else { attachments(list) });
     }
     // Until it is archived, the recipient of an accepted mail gets this certificate too, and must not see the reference.
     if inputs.proof.is_some() && (mail.stage != Stage::Accepted || mail.is_archived) {
         statements.extend(mail.options.reference.clone().map(Statement::Reference));
     }
+}
+
+/// For attachments whose names have been erased with the content.
+pub(super) fn numbered_attachments(list: &FileList) -> Vec<Statement> {
+    let mut list = list.clone();
+    (1..).zip(&mut list.files).for_each(|(number, file)| file.name = Some(format!("#{number}")));
+    attachments(&list)
 }
 
 pub(super) fn attachments(list: &FileList) -> Vec<Statement> {

@@ -56,7 +56,7 @@ pub(crate) async fn watch(gateway: &Arc<Gateway>) -> Infallible {
         let mut is_warming_up = true;
         loop {
             let can_probe_rarely =
-                !is_warming_up && gateway.store.files().are_far() && !health.is_unhealthy.load(Relaxed);
+                !is_warming_up && gateway.store.has_bucket() && !health.is_unhealthy.load(Relaxed);
             sleep(if can_probe_rarely { REMOTE_PROBE_INTERVAL } else { PROBE_INTERVAL }).await;
             is_warming_up = started_at.elapsed() < WARM_UP;
             let current = gateway.current();

@@ -26,7 +26,6 @@ use crate::model::reference::SENT_BY;
 use crate::model::{Mail, MailingPlace, SecondFactor, Task, TaskOutcome, is_same};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::doubts::SendUncertainty;
-use crate::storage::store::portal_drafts::draft_file_name;
 use crate::storage::store::{self, millis};
 
 /// A row that has failed for so long is left unsent, so that its sender hears of it within the hour.
@@ -200,7 +199,7 @@ async fn compose_row(
     let Some(letter) = letter else { return Ok(Err(UnsentReason::FileLost)) };
     let mut files = Vec::new();
     for file in row.content.files.iter().chain(&letter.files) {
-        let Some(content) = store.files().read_usable(&draft_file_name(&file.id)).await? else {
+        let Some(content) = store.read_draft_file(&file.id).await? else {
             // The file is not lost if its volume is only unmounted.
             store.check_files_match_database().await?;
             return Ok(Err(UnsentReason::FileLost));

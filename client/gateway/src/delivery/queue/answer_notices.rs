@@ -3,12 +3,11 @@
 //! A notice has the link, which needs a new code, and no subject, proof or attachment. Nothing here signs a receipt
 //! (`tests::answers`).
 
-use std::io::BufReader;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use fairpost::client::ContentDisclosure;
-use fairpost::{SealedMail, Timestamp, Verdict};
+use fairpost::{Timestamp, Verdict};
 use sha2::{Digest as _, Sha256};
 
 use super::poll_mail_outcome::last_answer_at;
@@ -16,11 +15,11 @@ use super::schedule::{self, PollSchedule};
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{
     DeliveryReport, Mail, MailForPickup, Obstacle, Purpose, TaskOutcome, random_id, without_secrets,
 };
 use crate::services::smtp::{self, ReturnPath};
-use crate::storage::files::SpooledBuffer;
 
 /// Tells the recipient that his acceptance has taken effect, and when.
 pub(super) async fn notify_of_acceptance(gateway: &Gateway, exchange: &str) -> anyhow::Result<TaskOutcome> {
@@ -53,16 +52,10 @@ async fn poll_inbound(gateway: &Gateway, delivery: &MailForPickup) -> anyhow::Re
     }
     let store = &gateway.store;
     let cluster = gateway.clusters.get(&delivery.cluster)?;
-    let file_name = delivery.sealed_file();
-    let sealed = match store.sealed_header(&delivery.exchange).await? {
-        Some(header) => SpooledBuffer::from(header),
-        None => store
-            .files()
-            .read(&file_name)
-            .await?
-            .with_context(|| format!("the file {file_name} is missing"))?,
-    };
-    let header = SealedMail::read_header(BufReader::new(sealed))?;
+    let files = store.mail_files(&delivery.exchange, Reader::Gateway).await?;
+    let header = evidence::inbound::load_header(gateway, &files).await?;
+    let header = header
+        .with_context(|| format!("the file {} is missing", MailFile::Sealed.name(&delivery.exchange)))?;
     let identity = match (&delivery.identity, header.terms().recipient.key) {
         (Some(encrypted), _) => Some(Arc::new(gateway.vault.decrypt_identity(encrypted)?)),
         (None, Some(key)) => gateway.customers.with_key(&delivery.recipient, key).await?,
@@ -128,7 +121,8 @@ async fn send_notice(
     let subject = texts.format(&format!("{text_id}-subject"), &variables);
     let facts = match accepted_at {
         Some(time) => {
-            let until = texts.last_whole_day(fairpost::now(), gateway.config.readable_until(delivery, mail));
+            let custody = gateway.store.database().custody(&delivery.exchange).await?;
+            let until = texts.last_whole_day(fairpost::now(), gateway.config.readable_until(&custody));
             vec![
                 (texts.get("outcome-accepted"), texts.date(time)),
                 (texts.get("answer-readable-until"), until),

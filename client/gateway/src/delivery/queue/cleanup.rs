@@ -4,17 +4,19 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use fairpost::{Span, Timestamp};
+use anyhow::ensure;
+use fairpost::Timestamp;
 use futures::future::BoxFuture;
 use tokio::time::sleep;
 
-use super::{follow_received, lost_mails};
+use super::lost_mails;
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::{clock, evidence, received, retention};
-use crate::model::Mail;
+use crate::delivery::{clock, deletion, orphans, received, retention};
+use crate::model::custody::Periods;
 use crate::model::retention::Setting;
+use crate::storage::store::custody::Candidates;
+use crate::storage::store::purge::Occasion;
 use crate::storage::store::schema::NewerSchema;
 
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
@@ -82,7 +84,7 @@ pub(crate) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
 struct CleanupSteps<'g> {
     gateway: &'g Gateway,
     archived_or_removed: usize,
-    archive_failures: i64,
+    archive_failures: usize,
     first_error: Option<anyhow::Error>,
 }
 
@@ -115,6 +117,8 @@ async fn remove_rows(steps: &mut CleanupSteps<'_>, now: Timestamp) {
     steps.run("removing logins", store.remove_old_logins(now)).await;
     steps.run("removing sessions", store.remove_old_sessions(now)).await;
     steps.run("removing codes", store.remove_old_codes(now)).await;
+    steps.run("removing sign-in codes", store.remove_old_portal_codes(now)).await;
+    steps.run("removing rate limits", store.remove_old_rate_limits(now)).await;
     steps.run("removing daily counts", store.remove_old_daily_counts(now)).await;
     steps.run("freeing quota", store.discard_abandoned_submissions(now)).await;
     steps.run("removing confirmations", store.remove_old_confirmations(now)).await;
@@ -132,85 +136,45 @@ async fn remove_files(steps: &mut CleanupSteps<'_>, now: Timestamp) {
     {
         return;
     }
-    let days_ago = |days: u32| {
-        let span = Span::from_seconds(u64::from(days) * 86_400);
-        Timestamp::from_millis(now.millis().saturating_sub(span.millis())).unwrap_or(Timestamp::EPOCH)
-    };
-    let content_cutoff = days_ago(config.retention_in_force(Setting::ContentDays));
-    steps.run("removing openings", evidence::remove_old_openings(steps.gateway, now)).await;
-    let evidence_cutoff = config.evidence_days().map_or(Timestamp::EPOCH, days_ago);
-    let removed =
-        steps.run("removing evidence", store.remove_old_at(evidence_cutoff, now)).await.unwrap_or(0);
-    let (archived, skipped) =
-        steps.run("archiving", archive(steps.gateway, content_cutoff, now)).await.unwrap_or_default();
-    let archiving = archive_received(steps.gateway, content_cutoff, now);
-    let archived_received = steps.run("archiving received mails", archiving).await.unwrap_or(0);
-    (steps.archived_or_removed, steps.archive_failures) = (removed + archived + archived_received, skipped);
-}
-
-/// Returns how many mails were archived.
-async fn archive_received(gateway: &Gateway, cutoff: Timestamp, now: Timestamp) -> anyhow::Result<usize> {
-    let (store, mut archived) = (&gateway.store, 0);
-    loop {
-        let mails = store.received_to_archive(cutoff, now).await?;
-        if mails.is_empty() {
-            return Ok(archived);
-        }
-        store.database().expect_known_schema().await?;
-        concurrently::try_map(&mails, |mail| async move {
-            // Both copy what the evidence needs out of the files that are about to be deleted.
-            if evidence::inbound::stored_proof(gateway, &mail.exchange).await?.is_none() {
-                follow_received::load_header(gateway, mail).await?;
-            }
-            store.archive_received(&mail.exchange).await
-        })
-        .await?;
-        archived += mails.len();
+    let periods = config.periods_in_force();
+    steps.run("prolonging openings", store.prolong_openings(periods.opening_days)).await;
+    for candidates in Candidates::past_retention(periods, now) {
+        let (purged, failures) = steps
+            .run("applying the retention", purge_all(steps.gateway, candidates, periods, now))
+            .await
+            .unwrap_or_default();
+        steps.archived_or_removed += purged;
+        steps.archive_failures += failures;
     }
+    if let Some(period) = periods.evidence {
+        steps.run("removing journal entries", store.remove_old_journal_entries(period.days, now)).await;
+    }
+    steps.run("removing files without a row", orphans::remove_old(steps.gateway, periods, now)).await;
 }
 
-/// Returns how many mails were archived, and how many could not be.
-async fn archive(gateway: &Gateway, cutoff: Timestamp, now: Timestamp) -> anyhow::Result<(usize, i64)> {
-    let (store, mut archived, mut skipped) = (&gateway.store, 0, 0);
-    loop {
-        let mails = store.mails_to_archive(cutoff, now, skipped).await?;
-        if mails.is_empty() {
-            return Ok((archived, skipped));
-        }
-        store.database().expect_known_schema().await?;
-        let results = concurrently::map(&mails, |mail| async move {
-            preserve_evidence(gateway, mail).await.context("that could destroy evidence")?;
-            store.archive(mail, gateway.config.retention_in_force(Setting::KeepReferences) > 0).await
-        })
-        .await;
-        for (mail, result) in mails.iter().zip(results) {
+/// Returns how many mails were archived or removed, and how many could not be.
+async fn purge_all(
+    gateway: &Gateway,
+    mut candidates: Candidates,
+    periods: Periods,
+    now: Timestamp,
+) -> anyhow::Result<(usize, usize)> {
+    let keeps_reference = gateway.config.retention_in_force(Setting::KeepReferences) > 0;
+    let occasion = Occasion::Retention { periods, now, keeps_reference };
+    let (database, mut purged, mut failures) = (gateway.store.database(), 0, 0);
+    while let Some(exchanges) = database.next_batch(&mut candidates).await? {
+        database.expect_known_schema().await?;
+        let results =
+            concurrently::map(&exchanges, |exchange| deletion::purge(gateway, exchange, occasion)).await;
+        for (exchange, result) in exchanges.iter().zip(results) {
             match result {
-                Ok(()) => archived += 1,
+                Ok(count) => purged += count,
                 Err(error) => {
-                    tracing::error!(mail = mail.id, "not archiving a mail: {error:#}");
-                    skipped += 1;
+                    tracing::error!(exchange, "not archiving a mail: {error:#}");
+                    failures += 1;
                 }
             }
         }
     }
-}
-
-/// Creates the certificate without content. Fails if archiving would delete a certificate that nothing can replace.
-async fn preserve_evidence(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
-    match evidence::certificate_without_content(gateway, mail).await {
-        Ok(Some(_)) => {}
-        Ok(None) => ensure!(
-            gateway.store.files().read(&mail.certificate_file()).await?.is_none(),
-            "no certificate can be made from the file {}: restore it from a backup",
-            mail.proof_file()
-        ),
-        // This certificate can be made later without the content, so a failing seal must not postpone the deletion.
-        Err(error) if error.is::<evidence::SealUnavailable>() => tracing::warn!(
-            mail = mail.id,
-            "cannot create the delivery certificate (PDF) before archiving the mail, so it will be created on \
-             demand: {error:#}"
-        ),
-        Err(error) => return Err(error),
-    }
-    Ok(())
+    Ok((purged, failures))
 }

@@ -53,7 +53,7 @@ pub(crate) async fn report_delays(gateway: &Gateway, now: Timestamp) -> anyhow::
             let report = NewReport::new(DeliveryReport::Delayed(reason.to_owned()), UNSENT_REPORT_KEY);
             store.store_report(&mail.id, NewReport { skips_notification: true, ..report }).await?;
             // A mailing's mail is reported with its mailing, not by itself.
-            store.record_delay(mail, !mail.options.is_silent && mail.options.mailing.is_none()).await?;
+            store.record_delay(mail, !mail.is_silent() && mail.options.mailing.is_none()).await?;
         }
     }
     let mut addressees = BTreeMap::<String, (Address, DelayedMailings)>::new();

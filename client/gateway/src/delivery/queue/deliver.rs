@@ -24,6 +24,7 @@ use crate::config::MAX_ATTACHED_BYTES;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, RecipientInvitationMail};
 use crate::delivery::{clock, mailing};
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{
     Attempt, DeliveryReport, MAX_RESTART_DURATION, Mail, Obstacle, Purpose, Stage, Task, TaskOutcome,
     TimelineEventKind, domain, random_id,
@@ -264,7 +265,7 @@ async fn give_up(gateway: &Gateway, mail: &Mail, cause: Cause, reason: String) -
     let detail =
         if cause == Cause::Provider { format!("{NEVER_SENT_REASON}: {reason}") } else { reason.clone() };
     Ok(gateway.store.mark_undeliverable(&mail.id, &detail).await?
-        || !mail.has_bounced()
+        || mail.bounce.is_none()
             && gateway.store.add_report(&mail.id, &DeliveryReport::FailedLate(reason), None).await?)
 }
 
@@ -309,7 +310,8 @@ async fn compose_invitation(gateway: &Gateway, mail: &Mail, prefers_link: bool) 
     if prefers_link && invitation.pickup_url.is_some() {
         return Ok(invitation.link_only());
     }
-    let read_result = gateway.store.files().read_intact(&mail.sealed_file()).await;
+    let files = gateway.store.mail_files(&mail.exchange, Reader::Gateway).await?;
+    let read_result = files.read_intact(MailFile::Sealed).await;
     // A missing file is reported at once, but a read error only once the invitation counts as delayed.
     let is_overdue = mail.stage == Stage::Sealed && mail.created.plus(DELAY_WARNING_TIME) <= fairpost::now();
     if read_result.as_ref().map_or(is_overdue, Option::is_none) {
@@ -317,7 +319,7 @@ async fn compose_invitation(gateway: &Gateway, mail: &Mail, prefers_link: bool) 
         gateway.store.add_report(&mail.id, &report, None).await?;
     }
     let Some(sealed) = read_result? else {
-        anyhow::bail!("the file {} is missing or damaged", mail.sealed_file());
+        anyhow::bail!("the file {} is missing or damaged", MailFile::Sealed.name(&mail.exchange));
     };
     let is_link_only = invitation.pickup_url.is_some() && sealed.size()? > MAX_ATTACHED_BYTES;
     Ok(if is_link_only { invitation.link_only() } else { invitation.message(sealed) })

@@ -1,6 +1,5 @@
 //! Follows a mail to a customer until it has an outcome, and stores the recipient's evidence. It signs no answer.
 
-use std::io::BufReader;
 use std::sync::Arc;
 
 use fairpost::client::{self, ContentDisclosure};
@@ -11,7 +10,9 @@ use super::schedule::{self, PollSchedule};
 use crate::delivery::evidence::{self, inbound};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::received;
-use crate::model::{Mail, ReceivedMail, ReceivedStage, TaskOutcome, proof_file, sealed_file};
+use crate::model::custody::{MailFile, Reader};
+use crate::model::{Mail, ReceivedMail, ReceivedStage, TaskOutcome};
+use crate::storage::store::mail_files::MailFiles;
 
 pub(super) async fn follow(gateway: &Gateway, exchange: &str) -> anyhow::Result<TaskOutcome> {
     let store = &gateway.store;
@@ -41,17 +42,20 @@ async fn end_with_sender(
 ) -> anyhow::Result<TaskOutcome> {
     match evidence::parsed_proof(gateway, mail).await? {
         Some(proof) => end_with_proof(gateway, entry, &proof).await,
-        None if mail.stage.is_end() => anyhow::bail!("the file {} is missing or damaged", mail.proof_file()),
+        None if mail.stage.is_end() => {
+            anyhow::bail!("the file {} is missing or damaged", MailFile::Proof.name(&mail.exchange))
+        }
         None => end_without_proof(gateway, entry).await,
     }
 }
 
 async fn poll_inbound(gateway: &Gateway, entry: &ReceivedMail) -> anyhow::Result<TaskOutcome> {
-    let proof = match inbound::stored_proof(gateway, &entry.exchange).await? {
+    let files = gateway.store.mail_files(&entry.exchange, Reader::Gateway).await?;
+    let proof = match inbound::proof_in(gateway, &files).await? {
         Some(proof) => proof,
-        None => match Box::pin(fetch_proof(gateway, entry)).await? {
+        None => match Box::pin(fetch_proof(gateway, entry, &files)).await? {
             Poll::Decided(proof) => {
-                gateway.store.files().put(&proof_file(&entry.exchange), proof.to_bytes()).await?;
+                files.put(MailFile::Proof, proof.to_bytes()).await?;
                 *proof
             }
             Poll::Undecided { grace } => return Ok(poll_again(entry, grace)),
@@ -62,7 +66,7 @@ async fn poll_inbound(gateway: &Gateway, entry: &ReceivedMail) -> anyhow::Result
         },
     };
     // The outcome does not wait for the seal: the certificate is made when it is next needed.
-    let certificate = Box::pin(inbound::certificate_without_content(gateway, entry));
+    let certificate = Box::pin(inbound::certificate_without_content(gateway, &files, &entry.language));
     if let Err(error) = evidence::with_seal_timeout(gateway, certificate).await {
         tracing::warn!(
             exchange = entry.exchange,
@@ -82,9 +86,9 @@ enum Poll {
     Undecidable,
 }
 
-async fn fetch_proof(gateway: &Gateway, entry: &ReceivedMail) -> anyhow::Result<Poll> {
+async fn fetch_proof(gateway: &Gateway, entry: &ReceivedMail, files: &MailFiles) -> anyhow::Result<Poll> {
     let (Ok(cluster), Some(header)) =
-        (gateway.clusters.get(&entry.cluster), load_header(gateway, entry).await?)
+        (gateway.clusters.get(&entry.cluster), inbound::load_header(gateway, files).await?)
     else {
         return Ok(Poll::Unanswerable);
     };
@@ -114,23 +118,6 @@ async fn fetch_proof(gateway: &Gateway, entry: &ReceivedMail) -> anyhow::Result<
             Ok(Poll::Unanswerable)
         }
     }
-}
-
-/// The sealed mail's header. A copy is stored, with which the cluster can be asked once the content is deleted.
-pub(super) async fn load_header(
-    gateway: &Gateway,
-    entry: &ReceivedMail,
-) -> anyhow::Result<Option<SealedMail>> {
-    let store = &gateway.store;
-    if let Some(header) = store.sealed_header(&entry.exchange).await? {
-        return Ok(Some(SealedMail::read_header(header.as_slice())?));
-    }
-    let file = store.files().read_usable(&sealed_file(&entry.exchange)).await?;
-    let header = file.and_then(|file| SealedMail::read_header(BufReader::new(file)).ok());
-    if let Some(header) = &header {
-        store.store_sealed_header(&entry.exchange, &header.header()).await?;
-    }
-    Ok(header)
 }
 
 /// Without a key in the terms, any identity for the address may ask. That one is not stored, so that the recipient's

@@ -11,6 +11,7 @@ use crate::common::idn::display_address;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
+use crate::model::custody::Reader;
 use crate::model::{Mail, Purpose, Stage, TaskOutcome, TimelineEventKind, random_id, sender_label};
 use crate::services::smtp::{self, ReturnPath, SEALED_MARKER_FIELD};
 use crate::storage::files::SpooledBuffer;
@@ -21,7 +22,7 @@ pub(super) async fn send_outcome_copy(
     mail: Mail,
     index: usize,
 ) -> anyhow::Result<TaskOutcome> {
-    let Some(to) = mail.options.copy_to.get(index) else { return Ok(TaskOutcome::Done) };
+    let Some(to) = mail.copy_to().get(index) else { return Ok(TaskOutcome::Done) };
     let to = Address::parse(to)?;
     let (_, texts) = gateway.brand_and_texts(mail.customer(), mail.sender_language());
     let is_answer_unrecorded = Box::pin(evidence::is_answer_unrecorded(gateway, &mail)).await?;
@@ -35,7 +36,7 @@ pub(super) async fn send_outcome_copy(
     if mail.stage == Stage::Accepted {
         // Base64 adds 37 %.
         let max_pdf_bytes = gateway.config.receipts.max_bytes as u64 / 10 * 7;
-        let full_certificate = evidence::recipient_certificate(gateway, &mail).await?;
+        let full_certificate = evidence::recipient_certificate(gateway, &mail, Reader::Sender).await?;
         let full_certificate =
             full_certificate.filter(|pdf| pdf.size().is_ok_and(|size| size <= max_pdf_bytes));
         if full_certificate.is_some()
@@ -52,7 +53,7 @@ pub(super) async fn send_outcome_copy(
             return Ok(TaskOutcome::Done);
         }
     }
-    let certificate = evidence::certificate_without_content(gateway, &mail).await?;
+    let certificate = evidence::certificate_without_content(gateway, &mail, Reader::Sender).await?;
     drop(
         send(
             gateway,

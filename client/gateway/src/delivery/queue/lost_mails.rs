@@ -15,9 +15,10 @@ use crate::delivery::evidence::SenderCertificate;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::mailing;
 use crate::delivery::message::{Attachment, Message, TextBlock};
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{MAX_RESTART_DURATION, domain};
 use crate::services::smtp;
-use crate::storage::store::file_audit::Orphan;
+use crate::storage::store::orphans::Orphan;
 use crate::storage::store::rate_limits::RateLimit;
 
 /// How long other gateways leave a notification to the one that has begun it.
@@ -41,7 +42,7 @@ pub(super) async fn notify_senders(gateway: &Gateway) -> anyhow::Result<()> {
         // Other providers' mails are theirs to report, and a domain's new owner must not learn of the former one's.
         if let Some((sender, created)) = sender.zip(orphan.created.filter(is_lost))
             && gateway.config.is_customer(&sender)
-            && !store.files().exists(&orphan.notified_marker()).await?
+            && !store.is_loss_reported(orphan).await?
             && store.ownership_period(domain(&sender), 0).await?.from <= created
         {
             return Ok(Some((orphan, sender, created)));
@@ -68,7 +69,7 @@ async fn notify_once(
 ) -> anyhow::Result<()> {
     let (store, marker) = (&gateway.store, orphan.notified_marker());
     if !store.pass_rate_limit(&marker, RateLimit::OncePer(LEASE), fairpost::now()).await?
-        || store.files().exists(&marker).await?
+        || store.is_loss_reported(orphan).await?
     {
         return Ok(());
     }
@@ -76,7 +77,7 @@ async fn notify_once(
         store.block_rate_limit_until(&marker, Timestamp::EPOCH).await?;
         return Err(error).context("cannot tell a sender of her lost mail yet");
     }
-    store.files().put(&marker, Vec::new()).await
+    store.mark_loss_reported(orphan).await
 }
 
 /// Sends the notification with the fullest certificate that the relay takes.
@@ -87,8 +88,9 @@ async fn notify(
     created: Timestamp,
 ) -> anyhow::Result<()> {
     let mut certificates = Vec::new();
-    for name in orphan.certificate_files() {
-        if let Some(pdf) = gateway.store.files().read_intact(&name).await?
+    let files = gateway.store.orphan_files(orphan, Reader::Sender);
+    for kind in [MailFile::Certificate, MailFile::Evidence] {
+        if let Some(pdf) = files.read_intact(kind).await?
             && pdf.size()? <= MAX_ATTACHED_BYTES
         {
             certificates.push(Some(SenderCertificate::of_stored(pdf).await?));

@@ -10,6 +10,7 @@ use crate::common::metrics;
 use crate::delivery::evidence;
 pub(super) use crate::delivery::evidence::MailOutcomeQuery;
 use crate::delivery::gateway::Gateway;
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{DeliveryReport, Mail, Obstacle, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::storage::store::delivery_reports::NewReport;
 use crate::storage::store::polls::PollState;
@@ -64,12 +65,8 @@ async fn poll_cluster(
     match outcome {
         Some(_) => query.finalize(gateway, mail).await,
         None => {
-            // Report a lost file. Remote files (`are_far`) are not checked, since each poll would download the mail.
-            let files = gateway.store.files();
-            if state.has_pickup_page
-                && !files.are_far()
-                && files.read_usable(&mail.sealed_file()).await?.is_none()
-            {
+            // Report a lost file. A bucket is not checked, since each poll would download the mail.
+            if state.has_pickup_page && !gateway.store.has_bucket() && is_file_lost(gateway, mail).await? {
                 let report = DeliveryReport::Blocked(Obstacle::File, String::new());
                 gateway.store.add_report(&mail.id, &report, None).await?;
             }
@@ -86,6 +83,11 @@ async fn poll_cluster(
             )))
         }
     }
+}
+
+async fn is_file_lost(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
+    let files = gateway.store.mail_files(&mail.exchange, Reader::Gateway).await?;
+    Ok(files.read_usable(MailFile::Sealed).await?.is_none())
 }
 
 /// Asks the cluster whether the mail has a verdict or will never get one. If so, a poll follows at once.
@@ -124,8 +126,8 @@ impl MailOutcomeQuery<'_> {
     ) -> anyhow::Result<TaskOutcome> {
         let Self { cluster, identity, header } = self;
         gateway.store.delete_provider_actions_after(mail, report.time).await?;
-        let files = gateway.store.files();
-        files.put(&mail.proof_file(), proof.to_bytes()).await?;
+        let files = gateway.store.mail_files(&mail.exchange, Reader::Gateway).await?;
+        files.put(MailFile::Proof, proof.to_bytes()).await?;
         // Reload the mail: it may have bounced, or got its proof of posting, since this task began.
         let current_mail = gateway.store.mail(&mail.id).await?.unwrap_or_else(|| mail.clone());
         if current_mail.posted.is_none()
@@ -139,13 +141,13 @@ impl MailOutcomeQuery<'_> {
             );
         }
         let decided_mail = Mail {
-            stage: final_stage(report.verdict, current_mail.has_bounced()),
+            stage: final_stage(report.verdict, current_mail.bounce.is_some()),
             decided: Some(report.time),
             ..current_mail
         };
         if matches!(decided_mail.stage, Stage::Accepted | Stage::Expired)
-            && gateway.store.delivery_by_exchange(&mail.exchange).await?.is_some()
-            && files.read_usable(&mail.sealed_file()).await?.is_none()
+            && files.custody().page.is_some()
+            && files.read_usable(MailFile::Sealed).await?.is_none()
         {
             let report = NewReport::new(DeliveryReport::Blocked(Obstacle::File, String::new()), &[]);
             gateway.store.store_report(&mail.id, NewReport { skips_notification: true, ..report }).await?;

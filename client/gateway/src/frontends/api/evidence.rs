@@ -10,6 +10,7 @@ use super::error_response::{Code, Problem};
 use super::mails::find_owned_mail;
 use crate::delivery::evidence;
 use crate::frontends::http_transfer;
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{ApiKey, Mail, Task};
 use crate::storage::files::SpooledBuffer;
 
@@ -32,7 +33,8 @@ pub(super) async fn certificate(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
-    let certificate = evidence::certificate(&api.gateway, &mail).await.map_err(certificate_delayed)?;
+    let certificate =
+        evidence::certificate(&api.gateway, &mail, Reader::Sender).await.map_err(certificate_delayed)?;
     let certificate = certificate.ok_or_else(|| not_ready(&mail))?;
     let headers = if mail.is_archived { without_unversioned_range(headers) } else { headers };
     let name = certificate.file_name(&format!("{}.pdf", mail.id));
@@ -53,8 +55,9 @@ pub(super) async fn certificate_without_content(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
-    let pdf =
-        evidence::certificate_without_content(&api.gateway, &mail).await.map_err(certificate_delayed)?;
+    let pdf = evidence::certificate_without_content(&api.gateway, &mail, Reader::Sender)
+        .await
+        .map_err(certificate_delayed)?;
     download(&headers, &mail, pdf.ok_or_else(|| not_ready(&mail))?, PDF, "without-content.pdf").await
 }
 
@@ -74,7 +77,7 @@ pub(super) async fn proof(
     download(
         &headers,
         &mail,
-        evidence::proof(&api.gateway, &mail)
+        evidence::proof(&api.gateway, &mail, Reader::Sender)
             .await
             .map_err(Problem::internal)?
             .ok_or_else(|| not_ready(&mail))?,
@@ -103,7 +106,7 @@ pub(super) async fn sealed(
             "The mail is archived: its content was deleted, and only the evidence of its outcome is kept.",
         ));
     }
-    let sealed = read_stored_file(&api, &mail.sealed_file()).await?.ok_or_else(|| not_ready(&mail))?;
+    let sealed = read_stored_file(&api, &mail, MailFile::Sealed).await?.ok_or_else(|| not_ready(&mail))?;
     download(&headers, &mail, sealed, fairpost::internal::mail::MEDIA_TYPE, "fairpost").await
 }
 
@@ -140,8 +143,9 @@ pub(super) async fn posting_certificate(
     let mail = find_owned_mail(&api, &key, &id).await?;
     proof_of_posting(&api, &mail).await?;
     let headers = without_unversioned_range(headers);
-    let certificate =
-        evidence::posting_certificate(&api.gateway, &mail, true).await.map_err(certificate_delayed)?;
+    let certificate = evidence::posting_certificate(&api.gateway, &mail, Reader::Sender, true)
+        .await
+        .map_err(certificate_delayed)?;
     let certificate = certificate.ok_or_else(|| not_ready(&mail))?;
     let name = certificate.file_name(&mail, &format!("{}.posting.pdf", mail.id));
     http_transfer::download(&headers, &name, PDF, certificate.pdf.into()).await.map_err(Problem::internal)
@@ -163,7 +167,7 @@ pub(super) async fn opening(
     let mail = find_owned_mail(&api, &key, &id).await?;
     let detail = "The opening (the plaintext with its salt) is no longer stored. Use the certificate that you \
                   have saved.";
-    let opening = read_stored_file(&api, &mail.opening_file())
+    let opening = read_stored_file(&api, &mail, MailFile::Opening)
         .await?
         .ok_or_else(|| Problem::new(Code::NotFound, detail))?;
     let name = evidence::letter_file_name(&mail, &format!("{}.opening", mail.id));
@@ -187,8 +191,18 @@ async fn proof_of_posting(api: &SharedApi, mail: &Mail) -> Result<Vec<u8>, Probl
     })
 }
 
-async fn read_stored_file(api: &SharedApi, name: &str) -> Result<Option<SpooledBuffer>, Problem> {
-    api.gateway.store.files().read(name).await.map_err(Problem::internal)
+async fn read_stored_file(
+    api: &SharedApi,
+    mail: &Mail,
+    file: MailFile,
+) -> Result<Option<SpooledBuffer>, Problem> {
+    api.gateway
+        .store
+        .mail_files(&mail.exchange, Reader::Sender)
+        .await?
+        .read(file)
+        .await
+        .map_err(Problem::internal)
 }
 
 fn not_ready(mail: &Mail) -> Problem {

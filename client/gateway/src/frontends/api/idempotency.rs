@@ -27,8 +27,7 @@ use axum::response::{IntoResponse, Response};
 use fairpost::{Span, Timestamp};
 use fairpost_proto::os_rng;
 use rand::Rng as _;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -37,8 +36,8 @@ use super::MAX_BATCH_RECIPIENTS;
 use super::error_response::{Code, Problem};
 use super::request_digest::RequestDigest;
 use crate::delivery::gateway::Gateway;
-use crate::model::{AddressOrDomain, ApiKey, KeyPurpose, Mail, MailObject};
-use crate::storage::store::idempotent_requests::StoredRequest;
+use crate::model::{AddressOrDomain, ApiKey, KeyPurpose, Mail};
+use crate::storage::store::idempotent_requests::{StoredRequest, StoredResponse};
 
 /// A gateway that has not renewed a request's lease for this long is presumed dead.
 pub(super) const LEASE_DURATION: Span = Span::from_seconds(60);
@@ -79,14 +78,11 @@ pub(super) struct Attempt {
     pub(super) earlier_mails: Vec<Mail>,
 }
 
-/// A successful response, in the form in which it is stored for replay.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A successful response.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ApiResponse {
-    status: u16,
-    location: Option<String>,
-    body: String,
+    stored: StoredResponse,
     /// Whether an earlier request has done all the work.
-    #[serde(skip)]
     is_replay: bool,
 }
 
@@ -98,48 +94,22 @@ impl ApiResponse {
         body: &impl Serialize,
     ) -> Result<Self, Problem> {
         let body = serde_json::to_string(body).map_err(Problem::internal)?;
-        Ok(Self { status: status.as_u16(), location, body, is_replay: false })
+        Ok(Self { stored: StoredResponse { status: status.as_u16(), location, body }, is_replay: false })
     }
 
     pub(super) fn with_replay_flag(self, is_replay: bool) -> Self {
         Self { is_replay, ..self }
     }
-
-    /// Replaces each mail that the provider has erased since by its current state, which has no subject.
-    async fn without_erased_content(mut self, gateway: &Gateway) -> Result<Self, Problem> {
-        let ids = self.mail_ids();
-        let mails = gateway.store.mails_by_id(&ids.iter().map(String::as_str).collect::<Vec<_>>()).await?;
-        for mail in mails.iter().filter(|mail| mail.is_archived) {
-            let mut body: Value = serde_json::from_str(&self.body).map_err(Problem::internal)?;
-            let objects = match body.get_mut("mails").and_then(Value::as_array_mut) {
-                Some(batch) => batch.as_mut_slice(),
-                None => std::slice::from_mut(&mut body),
-            };
-            for object in
-                objects.iter_mut().filter(|object| object.get("id").is_some_and(|id| *id == mail.id))
-            {
-                *object = serde_json::to_value(MailObject::new(mail)).map_err(Problem::internal)?;
-            }
-            self.body = body.to_string();
-        }
-        Ok(self)
-    }
-
-    /// The ids of the mails in the response's body.
-    fn mail_ids(&self) -> Vec<String> {
-        let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
-        let objects = body.get("mails").and_then(Value::as_array).into_iter().flatten().chain([&body]);
-        let mails = objects.filter(|object| object.get("exchange").is_some());
-        mails.filter_map(|mail| Some(mail.get("id")?.as_str()?.to_owned())).collect()
-    }
 }
 
 impl IntoResponse for ApiResponse {
     fn into_response(self) -> Response {
-        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::OK);
-        let mut response = (status, Body::from(self.body)).into_response();
+        let status = StatusCode::from_u16(self.stored.status).unwrap_or(StatusCode::OK);
+        let mut response = (status, Body::from(self.stored.body)).into_response();
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        if let Some(location) = self.location.and_then(|location| HeaderValue::from_str(&location).ok()) {
+        if let Some(location) =
+            self.stored.location.and_then(|location| HeaderValue::from_str(&location).ok())
+        {
             response.headers_mut().insert(LOCATION, location);
         }
         if self.is_replay {
@@ -174,10 +144,7 @@ pub(super) async fn run_idempotently(
     let attempt = match Box::pin(lease_or_replay(gateway, owner, &stored_key, request_digest, now)).await? {
         RequestState::Leased(attempt) => attempt,
         RequestState::Completed(response) => {
-            return Ok(Box::pin(response.without_erased_content(gateway))
-                .await?
-                .with_replay_flag(true)
-                .into_response());
+            return Ok(response.into_response());
         }
     };
     let earlier_ids = ids_of(&attempt.earlier_mails);
@@ -196,8 +163,10 @@ pub(super) async fn run_idempotently(
     ));
     let (result, lease_end) = tokio::join!(working, renewing);
     if let Err(problem) = record_result(gateway, &stored_key, lease_end, &result).await {
-        let sent_ids = result
-            .map_or_else(|refusal| refusal.mails.unwrap_or_default().into(), |response| response.mail_ids());
+        let sent_ids = result.map_or_else(
+            |refusal| refusal.mails.unwrap_or_default().into(),
+            |response| response.stored.mail_ids(),
+        );
         return Err(problem.with_sent_mails(sent_ids));
     }
     Ok(result?.into_response())
@@ -239,10 +208,6 @@ async fn find_mails(
     Ok(mails)
 }
 
-fn stored_response(stored: &StoredRequest) -> Result<Option<ApiResponse>, Problem> {
-    stored.response.as_deref().map(serde_json::from_slice).transpose().map_err(Problem::internal)
-}
-
 /// The ids of the mails that a request has sent so far.
 async fn sent_ids(
     gateway: &Gateway,
@@ -250,7 +215,7 @@ async fn sent_ids(
     stored_key: &str,
     stored: &StoredRequest,
 ) -> Result<Vec<String>, Problem> {
-    Ok(match stored_response(stored)? {
+    Ok(match &stored.response {
         Some(response) => response.mail_ids(),
         None => ids_of(&find_mails(gateway, owner, derive_seed_and_time(stored_key, stored.created)).await?),
     })
@@ -317,8 +282,8 @@ async fn lease_or_replay(
         let mails = sent_ids(gateway, owner, stored_key, &stored).await?;
         return Err(Problem::new(Code::IdempotencyKeyReused, detail).with_sent_mails(mails));
     }
-    if let Some(response) = stored_response(&stored)? {
-        return Ok(RequestState::Completed(response));
+    if let Some(response) = stored.response {
+        return Ok(RequestState::Completed(ApiResponse { stored: response, is_replay: true }));
     }
     let is_leased = stored.lease_expires_at <= now
         && store.lease_request(stored_key, stored.lease_expires_at, lease_end).await?;
@@ -356,11 +321,7 @@ async fn record_result(
 ) -> Result<(), Problem> {
     let store = &gateway.store;
     match result {
-        Ok(response) => {
-            store
-                .store_response(stored_key, &serde_json::to_vec(response).map_err(Problem::internal)?)
-                .await?
-        }
+        Ok(response) => store.store_response(stored_key, &response.stored).await?,
         // Part of the work is or may be done: keep the record, so that a retry gets the same seed and time.
         Err(problem) if problem.mails.is_some() || problem.code.status().is_server_error() => {
             store.lease_request(stored_key, lease_end, Timestamp::EPOCH).await.map(drop)?

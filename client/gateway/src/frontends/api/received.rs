@@ -26,7 +26,9 @@ use crate::delivery::answer::sign_receipt_or_refusal::{
 };
 use crate::delivery::answer::{self, MailState, RecipientAgent, documents};
 use crate::frontends::http_transfer::download;
+use crate::model::custody::{MailFile, MailRows, Reader};
 use crate::model::{ApiKey, PROGRAM_LOGIN, ReceivedMail, ReceivedObject, ReceivedStage};
+use crate::storage::store::mail_files::MailFiles;
 
 const RETRY_SECONDS: u64 = 5;
 
@@ -81,14 +83,21 @@ pub(super) async fn show(
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Json<ReceivedObject>, Problem> {
-    Ok(Json(ReceivedObject::new(&find_received_mail(&api, &key, &id).await?)))
+    Ok(Json(ReceivedObject::new(&find_received_mail(&api, &key, &id).await?.0)))
 }
 
 /// The mail with this id, if it is in the key's scope. The error does not reveal whether it exists.
-async fn find_received_mail(api: &SharedApi, key: &ApiKey, id: &str) -> Result<ReceivedMail, Problem> {
+async fn find_received_mail(
+    api: &SharedApi,
+    key: &ApiKey,
+    id: &str,
+) -> Result<(ReceivedMail, MailFiles), Problem> {
     let store = &api.gateway.store;
-    match store.received(id).await? {
-        Some(mail) if key.owner.owns(&mail.recipient) && store.is_for_current_owner(&mail).await? => Ok(mail),
+    let (mail, files) = (store.received(id).await?, store.mail_files(id, Reader::ReceivingKey).await?);
+    match mail {
+        Some(mail) if key.owner.owns(&mail.recipient) && files.may_read(MailRows::ReceivedEntry) => {
+            Ok((mail, files))
+        }
         _ => Err(Problem::new(
             Code::NotFound,
             format!(
@@ -136,7 +145,7 @@ async fn expect_verdict(
     request: RecipientRequest,
     expected: Verdict,
 ) -> Result<Json<ReceivedObject>, Problem> {
-    let mail = find_received_mail(api, key, id).await?;
+    let (mail, _) = find_received_mail(api, key, id).await?;
     if mail.needs_recipient() {
         return Err(needs_recipient(&mail));
     }
@@ -150,7 +159,7 @@ async fn expect_verdict(
             format!("The mail is {}, which is final.", stage.name()),
         ));
     }
-    let mail = find_received_mail(api, key, id).await?;
+    let (mail, _) = find_received_mail(api, key, id).await?;
     Ok(Json(ReceivedObject::new(&ReceivedMail { recorded_stage: stage, ..mail })))
 }
 
@@ -222,8 +231,8 @@ pub(super) async fn letter(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let (mail, store) = (find_received_mail(&api, &key, &id).await?, &api.gateway.store);
-    let letter = match Box::pin(documents::received_letter(&RecipientAgent::new(&api.gateway), &mail)).await {
+    let ((mail, files), store) = (find_received_mail(&api, &key, &id).await?, &api.gateway.store);
+    let letter = match Box::pin(documents::received_letter(&api.gateway, &files)).await {
         Ok(Some(letter)) => letter,
         Ok(None) if mail.is_guarded => return Err(needs_recipient(&mail)),
         Ok(None) if mail.stage() != ReceivedStage::ACCEPTED => {
@@ -248,8 +257,8 @@ pub(super) async fn letter(
 /// Fetch a received mail's certificate
 ///
 /// The recipient's delivery certificate, a PDF that `fairpost verify` verifies offline. It is there once `decided` is
-/// set. While `has_letter` is true, it embeds the letter if that has at most 64 MiB. Otherwise it proves only the
-/// outcome.
+/// set. While `has_letter` is true, it embeds the letter if that has at most 64 MiB. Once the letter is deleted, it
+/// lists the SHA-256 of the letter and of each attachment. Otherwise it proves only the outcome.
 #[utoipa::path(get, path = "/v1/received/{id}/certificate", operation_id = "get_received_certificate", tag = "Receiving",
     params(("id" = String, Path, description = "The mail's id.", example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")),
     responses((status = 200, description = "The certificate.", content_type = "application/pdf")))]
@@ -259,17 +268,20 @@ pub(super) async fn certificate(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let mail = find_received_mail(&api, &key, &id).await?;
+    let (mail, files) = find_received_mail(&api, &key, &id).await?;
     if mail.recorded_stage == ReceivedStage::Open {
         let detail = "The certificate is created when the mail has an outcome: wait until `decided` is set.";
         return Err(Problem::new(Code::NotReady, detail).retry_after(RETRY_SECONDS));
     }
     let agent = RecipientAgent::new(&api.gateway);
-    match Box::pin(documents::received_certificate(&agent, &mail, true)).await.map_err(certificate_delayed)? {
+    match Box::pin(documents::received_certificate(&agent, &files, &mail, true))
+        .await
+        .map_err(certificate_delayed)?
+    {
         Some(pdf) => {
             download(&headers, &format!("{id}.pdf"), "application/pdf", pdf).await.map_err(Problem::internal)
         }
-        None if mail.withholds_certificate() => Err(needs_recipient(&mail)),
+        None if !files.may_read(MailFile::Evidence) => Err(needs_recipient(&mail)),
         None => Err(Problem::new(
             Code::NotFound,
             "The gateway has no proof of this mail's outcome. Ask its sender.",

@@ -19,7 +19,7 @@ use crate::delivery::certify_mail::mail_header::{self, MailHeader};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
 use crate::delivery::received;
-use crate::model::{MailOptions, sealed_file};
+use crate::model::MailOptions;
 use crate::services::smtp::{self, OutgoingMail, SEALED_MARKER_FIELD};
 use crate::storage::files::SpooledBuffer;
 
@@ -115,7 +115,7 @@ async fn with_pickup_link(
         return Ok(mail);
     };
     let Some(pickup_url) = smtp::page(&gateway.config, &link) else { return Ok(mail) };
-    let Some(sealed_part) = gateway.store.files().read(&sealed_file(&exchange)).await? else {
+    let Some(sealed_part) = received::stored_copy(gateway, &exchange).await? else {
         return Ok(mail);
     };
     let (brand, texts) = gateway.brand_and_texts(None, &gateway.config.language);

@@ -28,11 +28,12 @@ pub(super) fn link(context: &MailPageContext) -> Html {
 }
 
 async fn download_certificate(context: &MailPageContext) -> Result<Response, ReadError> {
-    if !matches!(context.mail_state(), MailState::Ended(_)) && !context.may_read().await? {
-        return Err(ReadError::NoSession);
-    }
+    let files = match context.mail_state() {
+        MailState::Ended(_) => context.files.clone(),
+        _ => context.recipient_files().await?.ok_or(ReadError::NoSession)?,
+    };
     let agent = context.pickup.agent();
-    let pdf = documents::certificate(&agent, &context.delivery, context.sent_mail.as_ref())
+    let pdf = documents::certificate(&agent, &files, &context.delivery, context.sent_mail.as_ref())
         .await
         .unwrap_or_else(|error| {
             tracing::warn!(

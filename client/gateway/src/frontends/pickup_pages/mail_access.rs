@@ -66,10 +66,8 @@ pub(super) fn or_error_page(context: &MailPageContext, result: Result<Response, 
 
 /// The decrypted mail, if the browser has a session.
 pub(super) async fn open(context: &MailPageContext) -> Result<Arc<OpenedMail>, ReadError> {
-    if !context.may_read().await? {
-        return Err(ReadError::NoSession);
-    }
-    let opened = tokio::time::timeout(DECRYPTION_TIMEOUT, opened_mails::open(context)).await;
+    let files = context.recipient_files().await?.ok_or(ReadError::NoSession)?;
+    let opened = tokio::time::timeout(DECRYPTION_TIMEOUT, opened_mails::open(context, files)).await;
     opened.map_err(|_| ReadError::StillDecrypting)?.map_err(ReadError::Mail)
 }
 
@@ -85,13 +83,11 @@ pub(super) async fn close(context: &MailPageContext) -> anyhow::Result<()> {
 }
 
 pub(super) async fn sealed_file(context: &MailPageContext) -> Result<Response, ReadError> {
-    // Once the mail is accepted, a token exists that decrypts it, so the link alone is no longer enough.
-    if context.mail_state() != MailState::Open && !context.may_read().await? {
-        return Err(ReadError::NoSession);
-    }
-    let file = sign_receipt_or_refusal::sealed_file(&context.pickup.agent(), &context.delivery)
-        .await
-        .map_err(ReadError::Mail)?;
+    let files = match context.mail_state() {
+        MailState::Open => context.files.clone(),
+        _ => context.recipient_files().await?.ok_or(ReadError::NoSession)?,
+    };
+    let file = sign_receipt_or_refusal::sealed_file(&files).await.map_err(ReadError::Mail)?;
     Ok(download(&context.headers, "message.fairpost", "application/octet-stream", file).await?)
 }
 

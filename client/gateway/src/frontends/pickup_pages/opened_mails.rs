@@ -16,6 +16,7 @@ use super::request_context::MailPageContext;
 use crate::common::i18n::LocalizedTexts;
 use crate::delivery::answer::sign_receipt_or_refusal::{self, DecryptMailError};
 use crate::model::MailForPickup;
+use crate::storage::store::mail_files::MailFiles;
 
 /// A smaller mail is decrypted for each request.
 const MIN_CACHED_BYTES: u64 = 2 << 20;
@@ -96,15 +97,21 @@ pub(super) async fn close_idle(pickup: Weak<Pickup>) {
 }
 
 /// Returns the decrypted mail. Decryption continues if the request is cancelled.
-pub(super) async fn open(context: &MailPageContext) -> Result<Arc<OpenedMail>, DecryptMailError> {
-    start_or_join_decryption(context).await.map_err(|error| match &*error {
+pub(super) async fn open(
+    context: &MailPageContext,
+    files: MailFiles,
+) -> Result<Arc<OpenedMail>, DecryptMailError> {
+    start_or_join_decryption(context, files).await.map_err(|error| match &*error {
         DecryptMailError::Fraud => DecryptMailError::Fraud,
         DecryptMailError::FileLost => DecryptMailError::FileLost,
         DecryptMailError::Other(error) => anyhow::anyhow!("{error:#}").into(),
     })
 }
 
-fn start_or_join_decryption(context: &MailPageContext) -> Shared<BoxFuture<'static, OpenResult>> {
+fn start_or_join_decryption(
+    context: &MailPageContext,
+    files: MailFiles,
+) -> Shared<BoxFuture<'static, OpenResult>> {
     let (mut entries, exchange) = (context.pickup.opened_mails.entries(), &context.delivery.exchange);
     if let Some(entry) = entries.to_back(exchange) {
         entry.last_used_at = Instant::now();
@@ -113,7 +120,7 @@ fn start_or_join_decryption(context: &MailPageContext) -> Shared<BoxFuture<'stat
     let (pickup, delivery, texts) =
         (context.pickup.clone(), context.delivery.clone(), context.presentation.texts.clone());
     let task = tokio::spawn(async move {
-        let result = Box::pin(decrypt(&pickup, &delivery, texts)).await.map_err(Arc::new);
+        let result = Box::pin(decrypt(&pickup, &files, &delivery, texts)).await.map_err(Arc::new);
         pickup.opened_mails.cache_or_discard(&delivery.exchange, &result);
         result
     });
@@ -125,17 +132,18 @@ fn start_or_join_decryption(context: &MailPageContext) -> Shared<BoxFuture<'stat
 
 async fn decrypt(
     pickup: &Pickup,
+    files: &MailFiles,
     delivery: &MailForPickup,
     texts: LocalizedTexts,
 ) -> Result<Arc<OpenedMail>, DecryptMailError> {
-    let sealed = sign_receipt_or_refusal::sealed_file(&pickup.agent(), delivery).await?;
+    let sealed = sign_receipt_or_refusal::sealed_file(files).await?;
     let size = sealed.size().map_err(other_error)?;
     let _permit = if size >= MIN_BYTES_NEEDING_PERMIT {
         pickup.opened_mails.decryption_permits.acquire().await.ok()
     } else {
         None
     };
-    let content = sign_receipt_or_refusal::open(&pickup.agent(), delivery, sealed).await?;
+    let content = sign_receipt_or_refusal::open(&pickup.gateway, delivery, sealed).await?;
     let parse = move || {
         let content = TempFileRange::new(content)?;
         let structure = MailStructure::read(&content, &texts)?;

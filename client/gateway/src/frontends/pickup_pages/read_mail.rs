@@ -236,8 +236,7 @@ fn acceptance_section(context: &MailPageContext, accepted_at: Option<Timestamp>)
 /// The buttons that deliver or download the mail, and end the session.
 fn mail_actions(context: &MailPageContext, mail: &OpenedMail) -> Html {
     let (config, texts) = (&context.pickup.gateway.config, &context.presentation.texts);
-    let until = texts
-        .last_whole_day(context.now, config.readable_until(&context.delivery, context.sent_mail.as_ref()));
+    let until = texts.last_whole_day(context.now, config.readable_until(context.files.custody()));
     html! {
         h2 { (context.translate("read-keep")) }
         p { (texts.format("inform-readable-until", &[("time", &until)])) }
@@ -261,7 +260,8 @@ fn mail_actions(context: &MailPageContext, mail: &OpenedMail) -> Html {
 /// Whether the decrypted mail is small enough for SMTP. Another provider's mail counts as such, since it arrived by
 /// SMTP.
 fn can_be_mailed(context: &MailPageContext, mail: &OpenedMail) -> bool {
-    context.sent_mail.is_none() || mail.content.len() <= context.pickup.gateway.config.max_smtp_bytes()
+    let has_sender_here = context.sent_mail.is_some() || context.files.custody().has_removed_sender();
+    !has_sender_here || mail.content.len() <= context.pickup.gateway.config.max_smtp_bytes()
 }
 
 async fn mail_file(context: &MailPageContext) -> Result<Response, ReadError> {

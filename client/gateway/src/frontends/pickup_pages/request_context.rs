@@ -13,8 +13,10 @@ use super::language_and_branding::LanguageAndBranding;
 use super::{Pickup, layout, sessions};
 pub(super) use crate::delivery::answer::MailState;
 use crate::delivery::answer::cluster_and_smtp_calls::ReinjectionRoute;
-use crate::model::{Mail, MailForPickup, SecondFactor};
+use crate::model::custody::Reader;
+use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor};
 use crate::services::smtp::ReturnPath;
+use crate::storage::store::mail_files::MailFiles;
 
 /// The context of a request for one of a mail's pages.
 pub(super) struct MailPageContext {
@@ -23,6 +25,10 @@ pub(super) struct MailPageContext {
     pub(super) delivery: MailForPickup,
     /// The sender's side of the mail; `None` if it came from another provider.
     pub(super) sent_mail: Option<Mail>,
+    /// What the link alone gives access to.
+    pub(super) files: MailFiles,
+    /// The sender's options, or those that an accepted letter has kept from its removed sender.
+    options: MailOptions,
     pub(super) cookies: String,
     pub(super) headers: HeaderMap,
     pub(super) now: Timestamp,
@@ -51,12 +57,17 @@ impl MailPageContext {
             && sessions::is_open(store, &self.delivery.link, &self.cookies, self.now).await?)
     }
 
+    /// The mail's files for the recipient; `None` unless this browser [may read](Self::may_read) the mail.
+    pub(super) async fn recipient_files(&self) -> anyhow::Result<Option<MailFiles>> {
+        Ok(self.may_read().await?.then(|| self.files.for_reader(Reader::Recipient)))
+    }
+
     pub(super) fn second_factor(&self) -> Option<&SecondFactor> {
-        self.sent_mail.as_ref()?.options.factor.as_ref()
+        self.options.factor.as_ref()
     }
 
     pub(super) fn confirming_provider(&self) -> Option<&str> {
-        self.sent_mail.as_ref()?.options.confirmer.as_deref()
+        self.options.confirmer.as_deref()
     }
 
     /// The translated text with this id, which may mention sender, recipient and deadline.
@@ -111,6 +122,11 @@ impl MailPageContext {
         let store = &pickup.gateway.store;
         let Some(delivery) = store.delivery(link).await? else { return Ok(None) };
         let sent_mail = store.mail_by_exchange(&delivery.exchange).await?;
+        let files = store.mail_files(&delivery.exchange, Reader::LinkHolder).await?;
+        let options = match &sent_mail {
+            Some(mail) => mail.options.clone(),
+            None => store.inherited_options(&delivery.exchange).await?,
+        };
         let presentation = LanguageAndBranding::of(
             pickup,
             uri,
@@ -126,6 +142,8 @@ impl MailPageContext {
             presentation,
             delivery,
             sent_mail,
+            files,
+            options,
             cookies,
             headers: headers.clone(),
             now: fairpost::now(),

@@ -142,7 +142,10 @@ async fn send_sms(
         .store
         .add_timeline_entry_at(&delivery.exchange, TimelineEventKind::SmsSent, "", submitted_at)
         .await?;
-    gateway.store.count_sms(&delivery.sender).await?;
+    // Counting would store the address of a sender who has been removed.
+    if context.sent_mail.is_some() {
+        gateway.store.count_sms(&delivery.sender).await?;
+    }
     Ok(None)
 }
 

@@ -25,6 +25,7 @@ use super::{documents, export};
 use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{Mail, Stage};
 use crate::storage::files::SpooledBuffer;
 
@@ -157,12 +158,16 @@ impl<'r> MailFiles<'r> {
             self.add_remark("portal-zip-open");
             return Ok(());
         }
-        let (name, pdf) = match Box::pin(evidence::certificate(user.gateway(), mail)).await? {
+        let (name, pdf) = match Box::pin(evidence::certificate(user.gateway(), mail, Reader::Sender)).await? {
             Some(certificate) if certificate.discloses_letter => {
                 self.add_confidential(&certificate.file_name("certificate"), "pdf", certificate.pdf).await?;
                 self.has_letter = true;
                 let name = documents::name_for_passing_on(user, mail, "certificate-without-content", "pdf");
-                (name, Box::pin(evidence::certificate_without_content(user.gateway(), mail)).await?)
+                (
+                    name,
+                    Box::pin(evidence::certificate_without_content(user.gateway(), mail, Reader::Sender))
+                        .await?,
+                )
             }
             certificate => {
                 let name = documents::file_name(user, mail, "certificate", "pdf");
@@ -195,9 +200,9 @@ impl<'r> MailFiles<'r> {
     /// Returns whether the sealed mail is now in the ZIP file, inside its certificate or beside it.
     async fn add_sealed_mail(&mut self) -> anyhow::Result<bool> {
         let Self { user, mail, .. } = *self;
-        let files = user.store().files();
-        let Some(sealed) = files.read_usable(&mail.sealed_file()).await? else {
-            let Some(pdf) = files.read_usable(&mail.certificate_file()).await? else { return Ok(false) };
+        let files = user.store().mail_files(&mail.exchange, Reader::Sender).await?;
+        let Some(sealed) = files.read_usable(MailFile::Sealed).await? else {
+            let Some(pdf) = files.read_usable(MailFile::Certificate).await? else { return Ok(false) };
             let embedded_files = spawn_blocking(|| delivery_certificate::read(pdf)).await??;
             return Ok(embedded_files.is_some_and(|embedded_files| embedded_files.sealed.is_some()));
         };
@@ -213,16 +218,17 @@ impl<'r> MailFiles<'r> {
     /// gone.
     async fn add_opening(&mut self) -> anyhow::Result<bool> {
         let Self { user, mail, .. } = *self;
-        let files = user.store().files();
-        if !files.exists(&mail.opening_file()).await? {
+        let files = user.store().mail_files(&mail.exchange, Reader::Sender).await?;
+        if !files.exists(MailFile::Opening).await? {
             return Ok(false);
         }
         // Check the task before the proof: the task ends after it has stored the proof.
         let is_pending = documents::is_posting_pending(user, mail).await?;
-        let posting = Box::pin(evidence::posting_certificate(user.gateway(), mail, true)).await;
+        let posting =
+            Box::pin(evidence::posting_certificate(user.gateway(), mail, Reader::Sender, true)).await;
         // Add the opening even if sealing the PDF has failed: it proves the letter with any certificate.
         if !matches!(&posting, Ok(Some(posting)) if posting.has_opening) {
-            let opening = files.read_intact(&mail.opening_file()).await?.context("its opening is damaged")?;
+            let opening = files.read_intact(MailFile::Opening).await?.context("its opening is damaged")?;
             self.add_confidential(&evidence::letter_file_name(mail, "opening"), "opening", opening).await?;
         }
         if let Some(posting) = posting? {

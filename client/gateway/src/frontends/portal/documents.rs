@@ -10,6 +10,7 @@ use super::visit::{Failure, PageResult, User};
 use super::{layout, search};
 use crate::delivery::evidence;
 use crate::frontends::http_transfer;
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{Mail, Stage, Task, reference};
 use crate::storage::files::SpooledBuffer;
 
@@ -32,13 +33,14 @@ impl Documents {
         // Check the task before the proof: the task ends after it has stored the proof.
         let has_proof_of_posting =
             is_posting_pending(user, mail).await? || store.posting_proof(&mail.exchange).await?.is_some();
+        let files = store.mail_files(&mail.exchange, Reader::Sender).await?;
         let sealed = match mail.stage {
-            Stage::Accepted => store.files().read(&mail.sealed_file()).await.unwrap_or_default(),
+            Stage::Accepted => files.read(MailFile::Sealed).await.unwrap_or_default(),
             _ => None,
         };
         // A file that can't be read now has not been deleted.
-        let opening = store.files().read(&mail.opening_file()).await;
-        let has_opening = !mail.is_archived && !matches!(opening, Ok(None));
+        let opening = files.read(MailFile::Opening).await;
+        let has_opening = !matches!(opening, Ok(None));
         let opening = opening.unwrap_or_default();
         let is_too_large = |file: Option<&SpooledBuffer>| file.is_some_and(|file| !evidence::can_embed(file));
         let separate_letter = match mail.stage {
@@ -188,8 +190,8 @@ pub(super) async fn download(
     Extension(user): Extension<User>,
     Path((id, kind)): Path<(String, String)>,
 ) -> PageResult {
-    let (mail, gateway, files) =
-        (search::find_visible_mail(&user, &id).await?, user.gateway(), user.store().files());
+    let (mail, gateway) = (search::find_visible_mail(&user, &id).await?, user.gateway());
+    let files = user.store().mail_files(&mail.exchange, Reader::Sender).await?;
     let language = gateway.texts.find(user.query.get("language")).map(|texts| texts.code().to_owned());
     let mail = Mail { language: language.clone().unwrap_or(mail.language), ..mail };
     let not_ready = |error: anyhow::Error| {
@@ -208,7 +210,7 @@ pub(super) async fn download(
             let certificate = if is_translated {
                 Box::pin(evidence::unstored_certificate(gateway, &mail)).await
             } else {
-                Box::pin(evidence::certificate(gateway, &mail)).await
+                Box::pin(evidence::certificate(gateway, &mail, Reader::Sender)).await
             };
             let certificate = certificate.map_err(not_ready)?;
             if is_translated && certificate.is_none() {
@@ -221,12 +223,14 @@ pub(super) async fn download(
             (certificate.map(|certificate| certificate.pdf), PDF, "pdf")
         }
         "certificate-without-content" if language.is_none() => {
-            let pdf = Box::pin(evidence::certificate_without_content(gateway, &mail)).await;
+            let pdf = Box::pin(evidence::certificate_without_content(gateway, &mail, Reader::Sender)).await;
             (pdf.map_err(not_ready)?, PDF, "pdf")
         }
         "posting-certificate" | "posting-certificate-with-letter" => {
             let includes_content = kind.ends_with("-with-letter");
-            let certificate = Box::pin(evidence::posting_certificate(gateway, &mail, includes_content)).await;
+            let certificate =
+                Box::pin(evidence::posting_certificate(gateway, &mail, Reader::Sender, includes_content))
+                    .await;
             let certificate = certificate.map_err(not_ready)?.ok_or(Failure::NotFound)?;
             label = match includes_content {
                 true => certificate.file_name(&mail, "posting-certificate"),
@@ -235,12 +239,12 @@ pub(super) async fn download(
             (Some(certificate.pdf.into()), PDF, "pdf")
         }
         "posting" => (user.store().posting_proof(&mail.exchange).await?.map(Into::into), BINARY, "posting"),
-        "proof" => (evidence::proof(gateway, &mail).await?, BINARY, "proof"),
+        "proof" => (evidence::proof(gateway, &mail, Reader::Sender).await?, BINARY, "proof"),
         "opening" => {
             label = evidence::letter_file_name(&mail, &label);
-            (files.read(&mail.opening_file()).await?, BINARY, "opening")
+            (files.read(MailFile::Opening).await?, BINARY, "opening")
         }
-        "sealed" => (files.read(&mail.sealed_file()).await?, BINARY, "fairpost"),
+        "sealed" => (files.read(MailFile::Sealed).await?, BINARY, "fairpost"),
         _ => return Err(Failure::NotFound),
     };
     label.extend(language.map(|code| format!("-{code}")));

@@ -18,7 +18,7 @@ use crate::common::idn::display_address;
 use crate::model::address_list::{ambiguous_words, has_several_address_columns};
 use crate::model::{AddressOrDomain, Mail, Stage, domain, mistyped_domain};
 use crate::storage::store::paginated_queries::MailFilter;
-use crate::storage::store::portal_drafts::{DraftFile, Fields, draft_file_name};
+use crate::storage::store::portal_drafts::{DraftFile, Fields};
 
 const MAX_QUOTED_CHARS: usize = 500;
 /// How many of the newest open mails to a recipient are compared with the letter.
@@ -102,7 +102,7 @@ async fn is_invalid_pdf(user: &User, file: &DraftFile) -> Result<bool, Failure> 
         return Ok(false);
     }
     // A lost file is reported when the draft is sent.
-    let Some(content) = user.store().files().read_usable(&draft_file_name(&file.id)).await? else {
+    let Some(content) = user.store().read_draft_file(&file.id).await? else {
         return Ok(false);
     };
     let mut head = Vec::new();

@@ -18,7 +18,7 @@ use super::visit::{Failure, PageResult, User, redirect};
 use super::{compose_page, layout, send};
 use crate::frontends::http_transfer;
 use crate::model::random_id;
-use crate::storage::store::portal_drafts::{Draft, draft_file_name};
+use crate::storage::store::portal_drafts::Draft;
 
 pub(super) async fn new(Extension(user): Extension<User>) -> PageResult {
     user.require_sender()?;
@@ -193,7 +193,7 @@ pub(super) async fn download(
         .chain(per_recipient_files)
         .find(|stored| stored.id == file)
         .ok_or(Failure::NotFound)?;
-    let content = user.store().files().read(&draft_file_name(&file.id)).await?.ok_or(Failure::NotFound)?;
+    let content = user.store().read_draft_file(&file.id).await?.ok_or(Failure::NotFound)?;
     let (name, is_pdf) = (&file.name, compose_page::is_pdf(&file));
     let media_type = if is_pdf { "application/pdf" } else { "application/octet-stream" };
     let mut response = http_transfer::download(&user.headers, name, media_type, content).await?;

@@ -19,7 +19,7 @@ use crate::model::{
     DelayAfterSubmission, SecondFactor, WaivedAuthFactor, domain, is_same, read_address_list,
 };
 use crate::storage::files::SpooledBuffer;
-use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields, Progress, draft_file_name};
+use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields, Progress};
 
 pub(super) const MAX_RECIPIENTS: usize = 100;
 /// Enough for the longest permitted list and its heading.
@@ -119,7 +119,7 @@ impl Letter {
     pub(super) async fn open_files(&self, user: &User) -> anyhow::Result<Option<Vec<LetterFile>>> {
         let mut opened = Vec::new();
         for DraftFile { id, name, .. } in &self.files {
-            let Some(content) = user.store().files().read(&draft_file_name(id)).await? else {
+            let Some(content) = user.store().read_draft_file(id).await? else {
                 return Ok(None);
             };
             opened.push(letter_file(name, content));

@@ -129,7 +129,7 @@ fn attention_advice(user: &User, mail: &Mail, is_replaced: bool) -> String {
         return user.translate_with("report-link-disabled", "recipient", &mail.recipient);
     }
     if mail.stage == Stage::Undeliverable {
-        let id = match Cause::of(&mail.detail) {
+        let id = match Cause::of(mail.bounce.as_deref().unwrap_or_default()) {
             Cause::MailboxFull => "portal-bounced-full",
             Cause::Address => "portal-bounced",
             Cause::Size | Cause::Filter | Cause::Provider => "portal-bounced-refused",

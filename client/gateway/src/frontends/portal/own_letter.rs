@@ -59,8 +59,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
 pub(super) async fn download_eml(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
     let mail = search::find_visible_mail(&user, &id).await?;
     let StoredLetter { mut content, message_offset } = open(&user, &mail).await?;
-    let (name, size) =
-        (documents::file_name(&user, &mail, "letter", "eml"), content.size()?.saturating_sub(message_offset));
+    let kind = crate::delivery::evidence::letter_file_name(&mail, "letter");
+    let name = documents::file_name(&user, &mail, &kind, "eml");
+    let size = content.size()?.saturating_sub(message_offset);
     let read_from =
         move |offset: u64| content.seek(SeekFrom::Start(message_offset + offset)).map(|_| content);
     let download = Download { name: &name, media_type: "message/rfc822", size, version: &id };

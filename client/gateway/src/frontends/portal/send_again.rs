@@ -87,7 +87,7 @@ async fn fill_draft(
     for part in parts {
         let UploadAllowance { bytes: max_bytes, over_limit_message: refusal } =
             UploadAllowance::of(user, &store.draft_files(&draft.id).await?).await?;
-        let mut content = store.files().writer(letter.content.size()?)?;
+        let mut content = store.file_writer(letter.content.size()?)?;
         let copy = move || {
             let size = io::copy(&mut letter.decode(&part)?.take(max_bytes.saturating_add(1)), &mut content)?;
             io::Result::Ok((letter, part.name, size, content))

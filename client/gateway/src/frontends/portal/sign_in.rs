@@ -79,11 +79,11 @@ async fn send_code(context: &RequestContext, user: &Address, fields: &Fields) ->
     let digest = session::digest(&[&browser_id, user.as_str(), &digit_groups.concat()]);
     context
         .store()
-        .add_login(&digest, &key, context.now.plus(CODE_LIFETIME), session::new_secret().as_bytes())
+        .add_portal_code(&digest, user, context.now.plus(CODE_LIFETIME), &session::new_secret())
         .await?;
     if let Err(error) = mail_code(context, user, digit_groups.join(" ")).await {
         tracing::warn!("cannot send a sign-in code: {error:#}");
-        context.store().remove_login(&digest).await?;
+        context.store().remove_portal_code(&digest).await?;
         limits.cancel_issue(&key).await?;
         return Ok(page(
             context,
@@ -159,15 +159,13 @@ pub(super) async fn check_code(
     let attempts_key = format!("portal:{}", session::digest(&[browser_id, user.as_str()]));
     let code: String = fields.get("code").chars().filter(char::is_ascii_digit).collect();
     let digest = session::digest(&[browser_id, user.as_str(), &code]);
-    let login = context.store().login(&digest, context.now).await?;
+    let secret = context.store().portal_code(&digest, context.now).await?;
     let problem = match OneTimeCodes::of(context.gateway())
-        .count_attempt(&attempts_key, login.is_some(), context.now)
+        .count_attempt(&attempts_key, secret.is_some(), context.now)
         .await?
     {
         CodeCheck::Correct => {
-            // A code that version 0.3.0 has stored has no session secret.
-            let secret = login.and_then(|(_, secret)| String::from_utf8(secret).ok());
-            let secret = secret.filter(|secret| !secret.is_empty()).unwrap_or_else(session::new_secret);
+            let secret = secret.and_then(|secret| String::from_utf8(secret).ok()).ok_or(Failure::BadForm)?;
             let (new_session, session_key) =
                 (session::new(&context.portal.settings, user, context.now), session::digest(&[&secret]));
             context

@@ -15,6 +15,7 @@ use tokio::task::spawn_blocking;
 use super::upload::{MAX_TEXT_BYTES, file_name};
 use super::visit::{Failure, User};
 use crate::delivery::gateway::Gateway;
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{Mail, Stage};
 use crate::storage::files::SpooledBuffer;
 
@@ -44,15 +45,15 @@ pub(super) struct Part {
 impl StoredLetter {
     /// `None` if the gateway can no longer read it.
     pub(super) async fn open(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Self>> {
-        let files = gateway.store.files();
-        if let Some(content) = files.read(&mail.opening_file()).await? {
+        let files = gateway.store.mail_files(&mail.exchange, Reader::Sender).await?;
+        if let Some(content) = files.read(MailFile::Opening).await? {
             return Ok(Some(Self { content, message_offset: content_proof::HEADER_BYTES as u64 }));
         }
         if mail.stage != Stage::Accepted {
             return Ok(None);
         }
-        let sealed = files.read(&mail.sealed_file()).await?;
-        let Some((sealed, mut proof)) = sealed.zip(files.read(&mail.proof_file()).await?) else {
+        let sealed = files.read(MailFile::Sealed).await?;
+        let Some((sealed, mut proof)) = sealed.zip(files.read(MailFile::Proof).await?) else {
             return Ok(None);
         };
         let _permit = DECRYPTION_PERMITS.acquire().await?;

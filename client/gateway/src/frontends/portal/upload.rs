@@ -200,7 +200,7 @@ impl Upload {
             let path = part.file_name().unwrap_or_default().replace("%22", "\"");
             let (name, mut content, mut size) = (
                 file_name(path.rsplit(['/', '\\']).next().unwrap_or_default()),
-                user.store().files().writer(self.announced_bytes)?,
+                user.store().file_writer(self.announced_bytes)?,
                 0,
             );
             while let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)? {

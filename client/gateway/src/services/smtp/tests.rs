@@ -203,8 +203,8 @@ async fn a_permanent_refusal_is_recorded_with_the_mail() {
         other => accept_all(other),
     })
     .await;
-    let (_, _, sent) = deliver(address, |mail| !mail.detail.is_empty()).await;
-    assert_eq!(sent.detail, "550 5.1.3 Bad address syntax");
+    let (_, _, sent) = deliver(address, |mail| mail.bounce.is_some()).await;
+    assert_eq!(sent.bounce.unwrap(), "550 5.1.3 Bad address syntax");
 }
 
 #[tokio::test]

@@ -30,6 +30,7 @@ use tokio::time::timeout;
 
 use crate::common::metrics;
 use crate::config;
+use crate::model::custody::{MailRows, Reader};
 use crate::model::{EventTopic, Mail, ReceivedEvent, ReceivedTopic, TaskOutcome};
 use crate::services::ssrf_guard::proxy;
 use crate::storage::encryption_at_rest::StorageCipher;
@@ -124,7 +125,13 @@ impl Webhooks {
         now: Timestamp,
     ) -> anyhow::Result<TaskOutcome> {
         let Some(mail) = self.store.received(exchange).await? else { return Ok(TaskOutcome::Done) };
-        if !self.store.is_for_current_owner(&mail).await? {
+        if !self
+            .store
+            .database()
+            .custody(exchange)
+            .await?
+            .may_read(Reader::ReceivingKey, MailRows::ReceivedEntry)
+        {
             return Ok(TaskOutcome::Done);
         }
         let id = topic.event_id(exchange);

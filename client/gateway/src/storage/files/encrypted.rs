@@ -7,7 +7,6 @@ use rustix::io::Errno;
 use tokio::task::spawn_blocking;
 
 use super::{Files, SpooledBuffer};
-use crate::common::concurrently;
 use crate::storage::encryption_at_rest::{self, StorageCipher};
 
 /// No certificate is larger. Of a larger file only both ends are checked for damage.
@@ -18,7 +17,7 @@ pub(crate) type EncryptingWriter = age::stream::StreamWriter<SpooledBuffer>;
 
 /// [`Files`] that are encrypted when they are written. Those that 0.1.0-2 wrote in the clear are read as they are.
 #[derive(Clone)]
-pub struct EncryptedFiles {
+pub(crate) struct EncryptedFiles {
     files: Files,
     cipher: StorageCipher,
 }
@@ -59,7 +58,7 @@ impl EncryptedFiles {
     /// # Errors
     ///
     /// When it can't be read, or no key decrypts it.
-    pub async fn read(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
+    pub(crate) async fn read(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         let Some(stored_file) = self.files.read(name).await? else { return Ok(None) };
         self.decrypt(name, stored_file).await
     }
@@ -164,17 +163,13 @@ impl EncryptedFiles {
         self.files.remove(name).await
     }
 
-    /// Removes these files, several at once.
-    ///
-    /// # Errors
-    ///
-    /// When one can't be removed.
-    pub async fn remove_all(&self, names: &[String]) -> anyhow::Result<()> {
-        concurrently::try_map(names, |name| self.remove(name)).await.map(drop)
+    /// See [`Files::written_at`].
+    pub(crate) async fn written_at(&self, name: &str) -> anyhow::Result<fairpost::Timestamp> {
+        self.files.written_at(name).await
     }
 
     /// Whether the files are remote: see [`Files::are_far`].
-    pub fn are_far(&self) -> bool {
+    pub(crate) fn are_far(&self) -> bool {
         self.files.are_far()
     }
 

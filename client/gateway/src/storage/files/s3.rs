@@ -129,6 +129,17 @@ impl Bucket {
         }
     }
 
+    /// Uses `GET`, which the gateway is known to be allowed, and reads only the response's header.
+    pub(super) async fn written_at(&self, name: &str) -> anyhow::Result<jiff::Timestamp> {
+        let key = self.key(name);
+        let response = self.send(|credentials| {
+            self.client.get(GetObject::new(&self.bucket, Some(credentials), &key).sign(SIGNATURE_VALIDITY))
+        });
+        let response = check_status(response.await?).await?;
+        let date = response.headers().get("last-modified").context("the S3 server sent no Last-Modified")?;
+        Ok(jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(date)?)
+    }
+
     pub(super) async fn remove(&self, name: &str) -> anyhow::Result<()> {
         let key = self.key(name);
         let response = self.send(|credentials| {

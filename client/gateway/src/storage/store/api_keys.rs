@@ -4,27 +4,15 @@ use fairpost::Timestamp;
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
-use super::{Database, Result, address, millis, time};
+use super::{Database, Result, address, decode_error, millis, time};
 use crate::model::{AddressOrDomain, ApiKey, KeyPurpose};
-
-/// Precedes the stored hash of a key for receiving. Gateways before 0.9.0 then don't find it, whereas they would ignore
-/// a column, and let the key send.
-const RECEIVING_PREFIX: &str = "receive:";
-
-/// The SQL condition for the rows of `api_keys` with this purpose.
-pub(super) fn has_purpose_sql(purpose: KeyPurpose) -> String {
-    let negation = if purpose == KeyPurpose::Send { "NOT " } else { "" };
-    format!("hash {negation}LIKE '{RECEIVING_PREFIX}%'")
-}
 
 impl Database {
     pub(crate) async fn add_api_key(&self, key: &ApiKey, hash: &str) -> Result<()> {
-        let query =
-            "INSERT INTO api_keys (id, hash, owner, name, created, used) VALUES ($1, $2, $3, $4, $5, 0)";
-        let prefix = if key.purpose == KeyPurpose::Receive { RECEIVING_PREFIX } else { "" };
-        let query =
-            sqlx::query(query).bind(&key.id).bind(format!("{prefix}{hash}")).bind(key.owner.to_string());
-        self.execute(query.bind(&key.name).bind(millis(key.created))).await.map(drop)
+        let insert = "INSERT INTO api_keys (id, hash, owner, purpose, name, created, used) VALUES ($1, $2, $3, $4, $5, $6, 0)";
+        let insert =
+            sqlx::query(insert).bind(&key.id).bind(hash).bind(key.owner.to_string()).bind(key.purpose.name());
+        self.execute(insert.bind(&key.name).bind(millis(key.created))).await.map(drop)
     }
 
     /// All API keys, the oldest first.
@@ -50,8 +38,7 @@ impl Database {
     }
 
     pub(crate) async fn api_key(&self, hash: &str) -> Result<Option<ApiKey>> {
-        let query = sqlx::query(select!(api_keys, "WHERE hash IN ($1, $2)"));
-        let query = query.bind(hash).bind(format!("{RECEIVING_PREFIX}{hash}"));
+        let query = sqlx::query(select!(api_keys, "WHERE hash = $1")).bind(hash);
         self.fetch_optional(query).await?.as_ref().map(from_row).transpose()
     }
 
@@ -63,6 +50,8 @@ impl Database {
 
 fn from_row(row: &AnyRow) -> Result<ApiKey> {
     let (owner, last_used_millis): (String, i64) = (row.try_get("owner")?, row.try_get("used")?);
+    let purpose: &str = row.try_get("purpose")?;
+    let purpose = [KeyPurpose::Send, KeyPurpose::Receive].into_iter().find(|known| known.name() == purpose);
     Ok(ApiKey {
         id: row.try_get("id")?,
         owner: if owner.contains('@') {
@@ -70,10 +59,7 @@ fn from_row(row: &AnyRow) -> Result<ApiKey> {
         } else {
             AddressOrDomain::Domain(owner)
         },
-        purpose: match row.try_get::<&str, _>("hash")?.starts_with(RECEIVING_PREFIX) {
-            true => KeyPurpose::Receive,
-            false => KeyPurpose::Send,
-        },
+        purpose: purpose.ok_or_else(|| decode_error("purpose"))?,
         name: row.try_get("name")?,
         created: time(row.try_get("created")?),
         used: (last_used_millis > 0).then(|| time(last_used_millis)),

@@ -7,7 +7,8 @@ use serde::Serialize;
 use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
-use super::usage::SHARDS;
+use super::custody::Candidates;
+use super::purge::Occasion;
 use super::{Database, Result, Store, millis, read_count, time, withdrawals};
 use crate::model::Mail;
 
@@ -176,6 +177,13 @@ impl Store {
         // Mails are dated in whole seconds. Wait for the next second, so that a new owner's mail is dated after this.
         let wait_millis = (closed_at.millis() / 1000 * 1000 + 1000).saturating_sub(now.millis());
         tokio::time::sleep(std::time::Duration::from_millis(wait_millis)).await;
+        let has_rows = format!(
+            "domain = $1 AND created <= {} AND (EXISTS (SELECT 1 FROM api_events WHERE mail = mails.id) \
+             OR EXISTS (SELECT 1 FROM mailing_rows WHERE mail = mails.id))",
+            millis(closed_at)
+        );
+        let candidates = Candidates::new("mails", "created", has_rows).with_key(domain);
+        self.purge_all(candidates, Occasion::RecordedChange).await?;
         // Leave the draft files to the cleanup if the file store is unmounted, or some may be the next owner's.
         if at.is_none() && self.check_files_match_database().await.is_ok() {
             self.remove_draft_files_by("domain", domain).await?;
@@ -222,13 +230,15 @@ impl Store {
             format!("DELETE FROM portal_drafts WHERE {address_filter} AND {}", not_after_sql("changed", at)),
             record_withdrawals,
             queue_withdrawals,
-            format!("DELETE FROM mailing_rows WHERE mailing IN (SELECT id {from_mailings})"),
+            format!(
+                "DELETE FROM mailing_rows WHERE state <> 'sent' AND mailing IN (SELECT id {from_mailings})"
+            ),
             format!("DELETE {from_mailings}"),
             format!(
                 "UPDATE mailings SET author = '', letter = NULL WHERE {} AND {created_filter}",
                 in_domain_sql("author")
             ),
-            format!("DELETE FROM pickup_logins WHERE link IN (SELECT 'portal:' || hash {from_customers})"),
+            format!("DELETE FROM portal_codes WHERE address_hash IN (SELECT hash {from_customers})"),
             retire_identities(closed_millis),
         ];
         // The next owner may have sent with these keys, and his mails must outlive an erasure of the closed account.
@@ -240,12 +250,8 @@ impl Store {
             ),
             format!("DELETE {from_customers}"),
             format!(
-                "UPDATE usage_counts SET shard = shard + {SHARDS} * {closed_millis} WHERE domain = $1 \
-                 AND shard < {SHARDS} AND month <= '{month}'"
-            ),
-            format!(
-                "DELETE FROM api_events WHERE domain = $1 AND NOT EXISTS \
-                 (SELECT 1 FROM mails WHERE id = api_events.mail AND mails.created > {closed_millis})"
+                "UPDATE usage_counts SET account_closed = {closed_millis} WHERE domain = $1 \
+                 AND account_closed = 0 AND month <= '{month}'"
             ),
             format!("DELETE FROM mail_sizes WHERE domain = $1 AND {created_filter}"),
             "DELETE FROM daily_counts WHERE domain = $1".to_owned(),

@@ -4,7 +4,7 @@
 #[rustfmt::skip]
 macro_rules! columns {
     (api_calls) => { "event, webhook, created, due, tries" };
-    (api_keys) => { "id, hash, owner, name, created, used" };
+    (api_keys) => { "id, owner, purpose, name, created, used" };
     (api_requests) => { "request, created, lease, answer" };
     (api_webhooks) => { "id, url, events, secret, created, failing, failure, disabled, old_secret, old_secret_until" };
     (confirmations) => { "nro_digest, link_digest, ends, request, confirmation" };
@@ -15,12 +15,12 @@ macro_rules! columns {
     (journal) => { "id, happened, login, machine, command, options, target, related" };
     (mails) => {
         "mails.id, fingerprint, mails.sender, recipient, plain_subject, encrypted_subject, message_id, language, \
-         cluster, exchange, protocol, mails.created, expires, stage, decided, detail, posted, archived, options, \
+         cluster, exchange, protocol, mails.created, expires, stage, decided, bounce, posted, archived, options, \
          opening_days, undecidable, link_disabled, \
          (SELECT COUNT(*) FROM closed_accounts WHERE closed_domain = mails.domain AND closed >= mails.created) \
          AS closings"
     };
-    (pickup_codes) => { "code, made, counted_from, sent, wrong, closed_until, return_id, bounced" };
+    (one_time_codes) => { "code, made, counted_from, sent, wrong, closed_until, return_id, bounced" };
     (portal_drafts) => { "id, address, changed, lease, sent, fields, progress" };
     (portal_sessions) => { "address, account, provider_session, created, ends, content" };
     (received_mails) => {

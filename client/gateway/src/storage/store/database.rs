@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use fairpost::Timestamp;
 use futures::future::BoxFuture;
 use sqlx::AssertSqlSafe;
@@ -56,9 +56,10 @@ impl Database {
     /// When it can't be reached or written, or has a newer schema that this program may not use.
     pub async fn open(address: &str) -> anyhow::Result<Self> {
         let migrating = Self::connect(address, true, STATEMENT_TIMEOUT).await?;
-        schema::migrate(&migrating, schema::CURRENT).await?;
+        let result = schema::migrate(&migrating, schema::CURRENT).await;
         // An SQLite connection caches the schema, and sqlx describes a row by the columns that a table had before.
         migrating.close().await;
+        result?;
         Self::connect(address, true, STATEMENT_TIMEOUT).await
     }
 
@@ -74,16 +75,10 @@ impl Database {
 
     /// Opens the database for a dry run, whose transactions are rolled back.
     pub(super) async fn open_for_dry_run(address: &str) -> anyhow::Result<Self> {
-        let advice = "a dry run changes nothing, so run `fairpost-gateway migrate` first";
         let database = Self::inspect_existing(address).await?;
-        let version = database.schema_version().await?;
+        let result = database.expect_migrated().await;
         database.close().await;
-        ensure!(
-            version >= schema::CURRENT,
-            "the database has schema {version}, and this program uses {}: {advice}. That can't be undone: see \
-             docs/operating/upgrade.md",
-            schema::CURRENT
-        );
+        result?;
         Self::connect(address, true, STATEMENT_TIMEOUT).await
     }
 

@@ -4,7 +4,7 @@
 use fairpost::Timestamp;
 
 use super::delivery_reports::NewReport;
-use super::retention::delivery_deletions;
+use super::purge::{keyed, link_deletions};
 use super::staff_actions::{SUPPORT_ACTOR, StaffAction};
 use super::{Result, Store, millis};
 use crate::model::task::family;
@@ -26,12 +26,12 @@ impl Store {
         let (now, id) = (fairpost::now(), || mail.id.clone());
         let mut obsolete_tasks = vec![Task::Deliver { mail: id() }, Task::Resend { mail: id() }];
         obsolete_tasks.extend((0..MAX_REMINDERS).map(|number| Task::Remind { mail: id(), number }));
-        let mut statements = delivery_deletions(&mail.exchange);
-        statements.push(("UPDATE mails SET link_disabled = 1 WHERE id = $1", id()));
-        statements
-            .extend(obsolete_tasks.iter().map(|task| ("DELETE FROM tasks WHERE name = $1", task.name())));
-        statements.push(("DELETE FROM tasks WHERE name LIKE $1", family::RETRY.pattern(&mail.id)));
-        let statements = statements.into_iter().map(|(text, key)| sqlx::query(text).bind(key)).collect();
+        let mut statements = link_deletions(&mail.exchange);
+        statements.push(keyed("UPDATE mails SET link_disabled = 1 WHERE id = $1", &mail.id));
+        statements.extend(
+            obsolete_tasks.iter().map(|task| keyed("DELETE FROM tasks WHERE name = $1", &task.name())),
+        );
+        statements.push(keyed("DELETE FROM tasks WHERE name LIKE $1", &family::RETRY.pattern(&mail.id)));
         let report = NewReport::new(DeliveryReport::Blocked(Obstacle::LinkDisabled, String::new()), &[]);
         // Queue a poll for the verdict (`Follow`): a mail whose invitation has not left has none yet.
         let report = NewReport { at: now, follow_up: Some((Task::Follow { mail: id() }, now)), ..report };
@@ -45,7 +45,7 @@ impl Store {
         mail: &Mail,
         verdict_at: Timestamp,
     ) -> Result<()> {
-        let step_filter = "step IN ('link_disabled', 'outage') OR step = $3 AND detail = $4";
+        let step_filter = "step = 'link_disabled' OR step = $3 AND detail = $4";
         let query = |verb: &str| {
             format!("{verb} FROM timeline WHERE exchange = $1 AND happened >= $2 AND ({step_filter})")
         };

@@ -3,8 +3,10 @@
 
 use futures::{StreamExt as _, stream};
 
+use super::BATCH_SIZE;
 use super::Store;
-use super::retention::BATCH_SIZE;
+use super::purge::Occasion;
+use crate::model::custody::MailFile;
 use crate::model::{Mail, MailForPickup};
 use crate::storage::encryption_at_rest;
 
@@ -44,20 +46,20 @@ impl Store {
     }
 
     async fn encrypt_mail(&self, mail: Mail) -> anyhow::Result<()> {
-        for file in mail.files() {
-            self.files.encrypt_in_place(&file).await?;
+        for file in MailFile::ALL {
+            self.files.encrypt_in_place(&file.name(&mail.exchange)).await?;
         }
         let update = sqlx::query("UPDATE mails SET plain_subject = '', encrypted_subject = $2 WHERE id = $1");
         let update = update.bind(&mail.id).bind(self.encrypt(mail.subject.as_bytes())?);
         if self.database.execute(update).await? == 0 {
             // The mail was removed meanwhile, and encrypting may have recreated its files.
-            self.remove_mail(&mail).await?;
+            self.purge(&mail.exchange, Occasion::RecordedChange).await?;
         }
         Ok(())
     }
 
     async fn encrypt_delivery(&self, delivery: MailForPickup) -> anyhow::Result<()> {
-        self.files.encrypt_in_place(&delivery.sealed_file()).await?;
+        self.files.encrypt_in_place(&MailFile::Sealed.name(&delivery.exchange)).await?;
         let plaintext_token =
             delivery.token.as_deref().filter(|token| !encryption_at_rest::is_encrypted(token));
         let update =
@@ -65,7 +67,7 @@ impl Store {
         let update =
             update.bind(&delivery.link).bind(plaintext_token.map(|token| self.encrypt(token)).transpose()?);
         if self.database.execute(update).await? == 0 {
-            self.remove_delivery(&delivery).await?;
+            self.purge(&delivery.exchange, Occasion::RecordedChange).await?;
         }
         Ok(())
     }

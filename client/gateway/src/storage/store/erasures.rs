@@ -1,50 +1,34 @@
-//! The record that the provider has erased one mail's content.
-//!
-//! The mail's row in `deliveries` gives way to a tombstone, which has a link that nobody knows, and nobody's address.
-//! Gateways of all releases store an incoming mail only if its exchange has no such row. So a copy that arrives again
-//! brings nothing back (`api::tests::single_letters`).
+//! The record that the provider has erased one mail's content (`api::tests::single_letters`).
 
-use fairpost::{Timestamp, Verdict};
+use fairpost::Timestamp;
 
-use super::retention::delivery_deletions;
-use super::{Result, Store, evidence, tasks};
-use crate::model::{Task, TimelineEventKind, random_id};
-
-/// The sender and the recipient of a tombstone.
-pub(super) const NOBODY: &str = "erased@erased.invalid";
+use super::purge::{keyed, link_deletions};
+use super::{Result, Store, evidence, millis, tasks};
+use crate::model::{Task, TimelineEventKind};
 
 impl Store {
     /// Ends the link, states the erasure in the timeline, and queues its repetition, in one transaction. It changes
     /// nothing if the mail is erased already.
     pub(crate) async fn record_erasure(&self, exchange: &str, repeat_at: Timestamp) -> Result<()> {
-        if self.is_erased(exchange).await? {
-            return Ok(());
-        }
-        let exchange = exchange.to_owned();
+        let (exchange, now) = (exchange.to_owned(), fairpost::now());
         let change = self.database.transact(move |connection| {
             Box::pin(async move {
-                let update = "UPDATE received_mails SET archived = 1, feed_number = 0 WHERE exchange = $1";
-                for (statement, key) in delivery_deletions(&exchange).into_iter().chain([(update, exchange.clone())]) {
-                    sqlx::query(statement).bind(key).execute(&mut *connection).await?;
+                let insert = "INSERT INTO erasures (exchange, erased) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+                if keyed(insert, &exchange).bind(millis(now)).execute(&mut *connection).await?.rows_affected()
+                    == 0
+                {
+                    return Ok(());
                 }
-                // With this verdict, earlier releases list the link nowhere.
-                let insert = "INSERT INTO deliveries (link, exchange, sender, recipient, verdict, cluster, language, \
-                              protocol, created, expires, encrypted, has_mail) \
-                              VALUES ($1, $2, $3, $3, $4, '', '', $5, 0, 0, 1, 1)";
-                let insert = sqlx::query(insert).bind(random_id()).bind(&exchange).bind(NOBODY);
-                let insert = insert.bind(i64::from(Verdict::Withdrawn.code()));
-                insert.bind(i64::from(fairpost::Protocol::Cmp2.code())).execute(&mut *connection).await?;
-                let (step, now) = (TimelineEventKind::Erased, fairpost::now());
-                evidence::insert_timeline_entry(connection, &exchange, step, "", now).await?;
+                let update = "UPDATE received_mails SET archived = 1, feed_number = 0 WHERE exchange = $1";
+                for statement in link_deletions(&exchange).into_iter().chain([keyed(update, &exchange)]) {
+                    statement.execute(&mut *connection).await?;
+                }
+                evidence::insert_timeline_entry(connection, &exchange, TimelineEventKind::Erased, "", now)
+                    .await?;
                 tasks::remove(connection, &Task::NotifyAcceptance { exchange: exchange.clone() }).await?;
                 tasks::insert(connection, &[Task::Erase { exchange }], repeat_at).await
             })
         });
         change.await
-    }
-
-    pub(crate) async fn is_erased(&self, exchange: &str) -> Result<bool> {
-        let query = sqlx::query("SELECT 1 FROM deliveries WHERE exchange = $1 AND recipient = $2");
-        Ok(self.database.fetch_optional(query.bind(exchange).bind(NOBODY)).await?.is_some())
     }
 }

@@ -119,8 +119,6 @@ impl Store {
         for row in self.database.fetch_all(query).await? {
             let (name, detail): (&str, &str) = (row.try_get("step")?, row.try_get("detail")?);
             let step = match TimelineEventKind::ALL.into_iter().find(|step| step.name() == name) {
-                // Releases up to 0.8.0 stored such an entry beside each disabled link.
-                Some(TimelineEventKind::Outage) => None,
                 Some(step) => Some((step, detail)),
                 None => (name == StaffAction::Withdraw.step() && detail == SUPPORT_ACTOR)
                     .then_some((TimelineEventKind::ProviderWithdrew, "")),

@@ -15,14 +15,9 @@ use super::{Database, Result, Store, time};
 use crate::storage::files::{Files, probe_name, probe_period};
 
 const DIRECTORY: &str = "generations";
-/// The counter is the second row of `event_feed`, which gateways of 0.8.0 leave alone. Their restores do not raise it,
-/// so the time at which a lost period was recorded counts too.
-const GENERATION_SQL: &str = "SELECT COALESCE(MAX(number), 0) AS number FROM (\
-    SELECT last_number AS number FROM event_feed WHERE id = 2 \
-    UNION ALL SELECT recorded FROM outages WHERE is_gap = 1) AS candidates";
-const ADVANCE_SQL: &str = "INSERT INTO event_feed (id, last_number) VALUES (2, $1 + 1) ON CONFLICT (id) DO UPDATE \
-    SET last_number = 1 + CASE WHEN event_feed.last_number > $1 THEN event_feed.last_number ELSE $1 END \
-    RETURNING last_number";
+const GENERATION_SQL: &str = "SELECT COALESCE(MAX(number), 0) AS number FROM generation";
+const ADVANCE_SQL: &str = "INSERT INTO generation (id, number) VALUES (1, $1 + 1) ON CONFLICT (id) DO UPDATE \
+    SET number = 1 + CASE WHEN generation.number > $1 THEN generation.number ELSE $1 END RETURNING number";
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -108,7 +103,7 @@ impl Database {
                     // With asynchronous commits, a power cut could lose the generation but not its file.
                     connection.execute("SET LOCAL synchronous_commit = on").await?;
                 }
-                sqlx::query(ADVANCE_SQL).bind(floor).fetch_one(connection).await?.try_get("last_number")
+                sqlx::query(ADVANCE_SQL).bind(floor).fetch_one(connection).await?.try_get("number")
             })
         });
         change.await

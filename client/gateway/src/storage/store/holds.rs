@@ -1,16 +1,9 @@
 //! Holds, which keep all of a mail beyond every retention period (`api::tests::single_letters`).
-//!
-//! Gateways of earlier releases don't know them, but delete nothing once the schema is newer than theirs.
 
 use fairpost::Timestamp;
 use sqlx::Row as _;
 
 use super::{Result, Store, millis, time};
-
-/// The SQL condition that a row of `table` is about a mail without a hold.
-pub(super) fn is_not_held_sql(table: &str) -> String {
-    format!("NOT EXISTS (SELECT 1 FROM holds WHERE holds.exchange = {table}.exchange)")
-}
 
 impl Store {
     /// Places a hold, unless the mail has one.
@@ -34,7 +27,6 @@ impl Store {
         self.database.execute(delete.bind(exchange)).await.map(drop)
     }
 
-    /// Deletions ask again for each mail, since a hold may have been placed after their batch was read.
     pub(crate) async fn held_since(&self, exchange: &str) -> Result<Option<Timestamp>> {
         let query = sqlx::query("SELECT placed FROM holds WHERE exchange = $1").bind(exchange);
         self.database.fetch_optional(query).await?.map(|row| row.try_get("placed").map(time)).transpose()

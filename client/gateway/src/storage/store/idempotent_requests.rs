@@ -1,12 +1,14 @@
 //! Requests that came with an `Idempotency-Key`, and their responses.
 
 use fairpost::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::columns::MAIL_COLUMNS;
-use super::{Result, Store, millis, placeholders, time};
-use crate::model::Mail;
+use super::{BATCH_SIZE, Result, Store, millis, placeholders, time};
+use crate::model::{Mail, MailObject};
 
 const REQUEST_RETENTION: Span = Span::from_seconds(86_400);
 /// A request's mails may have been dated by another gateway's clock.
@@ -18,7 +20,39 @@ pub(crate) struct StoredRequest {
     pub(crate) created: Timestamp,
     /// When the lease of the gateway that processes it expires.
     pub(crate) lease_expires_at: Timestamp,
-    pub(crate) response: Option<Vec<u8>>,
+    pub(crate) response: Option<StoredResponse>,
+}
+
+/// A successful response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredResponse {
+    pub(crate) status: u16,
+    pub(crate) location: Option<String>,
+    /// JSON, which may be a mail, or have a list of them.
+    pub(crate) body: String,
+}
+
+impl StoredResponse {
+    pub(crate) fn mail_ids(&self) -> Vec<String> {
+        let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
+        let objects = body.get("mails").and_then(Value::as_array).into_iter().flatten().chain([&body]);
+        let mails = objects.filter(|object| object.get("exchange").is_some());
+        mails.filter_map(|mail| Some(mail.get("id")?.as_str()?.to_owned())).collect()
+    }
+
+    /// Replaces what the body says about this mail by its current state.
+    fn replace_mail(&mut self, mail: &Mail) -> serde_json::Result<()> {
+        let mut body: Value = serde_json::from_str(&self.body)?;
+        let objects = match body.get_mut("mails").and_then(Value::as_array_mut) {
+            Some(batch) => batch.as_mut_slice(),
+            None => std::slice::from_mut(&mut body),
+        };
+        for object in objects.iter_mut().filter(|object| object.get("id").is_some_and(|id| *id == mail.id)) {
+            *object = serde_json::to_value(MailObject::new(mail))?;
+        }
+        self.body = body.to_string();
+        Ok(())
+    }
 }
 
 impl Store {
@@ -52,7 +86,7 @@ impl Store {
             digest: row.try_get("request")?,
             created: time(row.try_get("created")?),
             lease_expires_at: time(row.try_get("lease")?),
-            response: response.map(|response| self.decrypt(&response)).transpose()?,
+            response: response.map(|response| self.decrypt_json(&response)).transpose()?,
         }))
     }
 
@@ -90,9 +124,43 @@ impl Store {
     }
 
     /// Stores the response, encrypted: it may hold a subject or a webhook's secret.
-    pub(crate) async fn store_response(&self, request_key: &str, response: &[u8]) -> Result<()> {
+    pub(crate) async fn store_response(&self, request_key: &str, response: &StoredResponse) -> Result<()> {
         let query = sqlx::query("UPDATE api_requests SET answer = $2 WHERE name = $1").bind(request_key);
-        self.database.execute(query.bind(self.encrypt(response)?)).await.map(drop)
+        self.database.execute(query.bind(self.encrypt_json(response)?)).await.map(drop)
+    }
+
+    /// Takes the content of erased mails out of the responses that are stored for a domain's keys. A response about a
+    /// mail whose sender has been removed is deleted.
+    pub(crate) async fn redact_responses(&self, domain: &str) -> anyhow::Result<()> {
+        // A name begins with its key's owner and a space.
+        let query = "SELECT name, answer FROM api_requests WHERE name > $1 AND answer IS NOT NULL \
+                     AND lower(name) LIKE '%' || $2 || ' %' ORDER BY name LIMIT $3";
+        let mut cursor = String::new();
+        loop {
+            let query = sqlx::query(query).bind(&cursor).bind(domain.to_ascii_lowercase()).bind(BATCH_SIZE);
+            let rows = self.database.fetch_with_scan_timeout(query).await?;
+            let Some(last) = rows.last() else { return Ok(()) };
+            cursor = last.try_get("name")?;
+            for row in &rows {
+                // A response that no key decrypts discloses nothing.
+                if let Ok(response) = self.decrypt_json(&row.try_get::<Vec<u8>, _>("answer")?) {
+                    self.redact_response(row.try_get("name")?, response).await?;
+                }
+            }
+        }
+    }
+
+    async fn redact_response(&self, request_key: &str, mut response: StoredResponse) -> anyhow::Result<()> {
+        let ids = response.mail_ids();
+        let mails = self.mails_by_id(&ids.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        if ids.iter().any(|id| mails.iter().all(|mail| mail.id != *id)) {
+            let delete = sqlx::query("DELETE FROM api_requests WHERE name = $1").bind(request_key);
+            self.database.execute(delete).await?;
+        } else if mails.iter().any(|mail| mail.is_archived) {
+            mails.iter().filter(|mail| mail.is_archived).try_for_each(|mail| response.replace_mail(mail))?;
+            self.store_response(request_key, &response).await?;
+        }
+        Ok(())
     }
 
     /// Frees the key of an unanswered request, unless another attempt has taken over its lease.

@@ -6,8 +6,8 @@ use serde::{Serialize, Serializer};
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
+use super::custody::days_before;
 use super::{Database, Result, Store, decode_error, millis, time};
-use crate::model::retention::days;
 
 pub(super) const TABLE: &str = "journal";
 const FIRST_SCHEMA_WITH_JOURNAL: usize = 19;
@@ -106,9 +106,9 @@ impl Database {
 }
 
 impl Store {
-    /// Mails whose deadline is before `evidence_cutoff` lose their evidence. The journal is kept for longer.
-    pub(super) async fn remove_old_journal_entries(&self, evidence_cutoff: Timestamp) -> Result<()> {
-        let cutoff = millis(evidence_cutoff) - millis(Timestamp::EPOCH.plus(days(EXTRA_RETENTION_DAYS)));
+    /// The journal is kept for longer than the evidence.
+    pub(crate) async fn remove_old_journal_entries(&self, evidence_days: u32, now: Timestamp) -> Result<()> {
+        let cutoff = days_before(now, evidence_days.saturating_add(EXTRA_RETENTION_DAYS));
         self.remove_in_batches(TABLE, "id", "happened < $1", cutoff).await
     }
 }

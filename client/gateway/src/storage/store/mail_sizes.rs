@@ -3,7 +3,7 @@
 use fairpost::Timestamp;
 
 use super::{Result, Store, millis, read_count};
-use crate::model::{MAX_CONCURRENT_MAIL_BYTES, opening_file, sealed_file};
+use crate::model::MAX_CONCURRENT_MAIL_BYTES;
 
 pub(super) const DELETE_SIZE_SQL: &str = "DELETE FROM mail_sizes WHERE exchange = $1";
 /// No submission takes this long to store its files.
@@ -30,11 +30,8 @@ impl Store {
         Ok(self.database.fetch_optional(query).await?.is_some())
     }
 
-    /// Removes what was stored for an exchange that did not become a mail.
-    pub(crate) async fn discard_submission(&self, exchange: &str) -> anyhow::Result<()> {
-        self.files.remove(&opening_file(exchange)).await?;
-        self.files.remove(&sealed_file(exchange)).await?;
-        self.execute_in_transaction(vec![(DELETE_SIZE_SQL, exchange.to_owned())]).await
+    pub(crate) async fn free_quota(&self, exchange: &str) -> Result<()> {
+        self.database.commit_statement(sqlx::query(DELETE_SIZE_SQL).bind(exchange.to_owned())).await
     }
 
     /// Frees the quota of interrupted submissions. Their files stay: a restored database may have lost the mail.

@@ -1,5 +1,8 @@
 //! Certified mails as their senders see them.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use fairpost::Timestamp;
 use sha2::{Digest as _, Sha256};
 use sqlx::AssertSqlSafe;
@@ -14,6 +17,14 @@ use super::{
 use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, TimelineEventKind, domain};
 
+/// Why a mail's rows could not be added.
+#[derive(Debug)]
+pub(crate) struct FailedInsert {
+    pub(crate) error: sqlx::Error,
+    /// Whether the commit has failed or gone unanswered, and so may have taken effect.
+    pub(crate) may_be_stored: bool,
+}
+
 impl Store {
     #[cfg(test)]
     pub(crate) async fn add_mail(&self, mail: &Mail, tasks: &[Task]) -> sqlx::Result<bool> {
@@ -27,7 +38,7 @@ impl Store {
         delivery: Option<&MailForPickup>,
         tasks: &[Task],
     ) -> sqlx::Result<bool> {
-        self.add_sealed_mail(mail, None, delivery, tasks).await
+        self.add_sealed_mail(mail, None, delivery, tasks).await.map_err(|failure| failure.error)
     }
 
     /// Stores a sealed mail with its tasks, a copy of its header, and the `delivery` if the recipient picks it up here.
@@ -38,6 +49,21 @@ impl Store {
         header: Option<&[u8]>,
         delivery: Option<&MailForPickup>,
         tasks: &[Task],
+    ) -> Result<bool, FailedInsert> {
+        let is_committing = Arc::new(AtomicBool::new(false));
+        let result = self.insert_sealed_mail(mail, header, delivery, tasks, Arc::clone(&is_committing)).await;
+        self.wake_task_runner();
+        result.map_err(|error| FailedInsert { error, may_be_stored: is_committing.load(Ordering::SeqCst) })
+    }
+
+    /// Sets `is_committing` once all statements for a new mail have succeeded, so that only the commit remains.
+    async fn insert_sealed_mail(
+        &self,
+        mail: &Mail,
+        header: Option<&[u8]>,
+        delivery: Option<&MailForPickup>,
+        tasks: &[Task],
+        is_committing: Arc<AtomicBool>,
     ) -> sqlx::Result<bool> {
         let header = header.map(|header| self.insert_sealed_header(&mail.exchange, header)).transpose()?;
         let (mail, delivery, tasks) = (mail.clone(), delivery.cloned(), tasks.to_owned());
@@ -67,12 +93,11 @@ impl Store {
                     tasks::schedule(connection, &scheduled_tasks).await?;
                     usage::increment(connection, &mail.sender, mail.created, 1, 0).await?;
                 }
+                is_committing.store(is_new, Ordering::SeqCst);
                 Ok(is_new)
             })
         });
-        let is_new = change.await?;
-        self.wake_task_runner();
-        Ok(is_new)
+        change.await
     }
 
     /// The mail with this id.
@@ -132,7 +157,7 @@ impl Store {
     /// When the database can't be written.
     pub(crate) async fn mark_undeliverable(&self, id: &str, reason: &str) -> sqlx::Result<bool> {
         let update =
-            format!("UPDATE mails SET detail = $2 WHERE id = $1 AND {LACKS_VERDICT} RETURNING exchange");
+            format!("UPDATE mails SET bounce = $2 WHERE id = $1 AND {LACKS_VERDICT} RETURNING exchange");
         let (id, reason) = (id.to_owned(), reason.to_owned());
         let change = self.database.transact(|connection| {
             Box::pin(async move {
@@ -161,19 +186,13 @@ impl Store {
             .map(|row| {
                 let opening_days = row.try_get::<Option<i64>, _>("opening_days")?;
                 let opening_days = opening_days.and_then(|days| days.try_into().ok());
-                let mut options = MailOptions { opening_days, ..self.read_options(row)? };
-                // `closings` counts how often the sender's domain has had its account closed since the mail was
-                // created.
-                if row.try_get::<i64, _>("closings")? > 0 {
-                    (options.is_account_closed, options.is_silent, options.copy_to) =
-                        (true, true, Vec::new());
-                }
+                let options = MailOptions { opening_days, ..self.read_options(row)? };
                 Ok(Mail { subject: self.read_subject(row)?, options, ..read_without_subject(row)? })
             })
             .collect()
     }
 
-    fn read_options(&self, row: &AnyRow) -> sqlx::Result<MailOptions> {
+    pub(super) fn read_options(&self, row: &AnyRow) -> sqlx::Result<MailOptions> {
         let Some(encrypted) = row.try_get::<Option<Vec<u8>>, _>("options")? else {
             return Ok(MailOptions::default());
         };
@@ -200,7 +219,7 @@ impl Store {
     }
 }
 
-/// Stores a mail, unless one with its fingerprint is there. `held_until` is the end of its domain's own retention
+/// Stores a mail, unless one with its fingerprint is there. `kept_until` is the end of its domain's own retention
 /// period.
 async fn insert(
     connection: &mut AnyConnection,
@@ -210,10 +229,10 @@ async fn insert(
 ) -> sqlx::Result<bool> {
     let query = sqlx::query(
         "INSERT INTO mails (id, fingerprint, sender, recipient, encrypted_subject, message_id, language, cluster, \
-         exchange, protocol, created, expires, stage, detail, domain, plain_subject, options, reference_hash, \
-         opening_days, opening_expires, opening_unmailed, opening_from_outcome, held_until) \
+         exchange, protocol, created, expires, stage, bounce, domain, plain_subject, options, reference_hash, \
+         opening_days, opening_expires, opening_unmailed, kept_until) \
          VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17, $18, $19, 1, \
-         1, $20) ON CONFLICT DO NOTHING",
+         $20) ON CONFLICT DO NOTHING",
     )
     .bind(&mail.id)
     .bind(&mail.fingerprint)
@@ -228,7 +247,7 @@ async fn insert(
     .bind(millis(mail.created))
     .bind(millis(mail.expires))
     .bind(mail.stage.name())
-    .bind(&mail.detail)
+    .bind(mail.bounce.as_deref())
     .bind(domain(&mail.sender))
     .bind(options)
     .bind(
@@ -300,6 +319,8 @@ pub(super) fn read_without_subject(row: &AnyRow) -> sqlx::Result<Mail> {
         Err(sqlx::Error::ColumnNotFound(_)) => Ok(None),
         value => value,
     };
+    // `status` does not migrate, and before schema 23 the column had another name.
+    let bounce: Option<String> = row.try_get("bounce").or_else(|_| row.try_get("detail"))?;
     Ok(Mail {
         id: row.try_get("id")?,
         fingerprint: row.try_get("fingerprint")?,
@@ -315,11 +336,12 @@ pub(super) fn read_without_subject(row: &AnyRow) -> sqlx::Result<Mail> {
         expires: time(row.try_get("expires")?),
         stage: Stage::from_name(row.try_get("stage")?).ok_or_else(|| decode_error("stage"))?,
         decided: decided.map(time),
-        detail: row.try_get("detail")?,
+        bounce: bounce.filter(|reason| !reason.is_empty()),
         posted: optional_column("posted")?.map(time),
         is_archived: optional_column("archived")? == Some(1),
         undecidable: optional_column("undecidable")?.map(time),
         is_link_disabled: optional_column("link_disabled")? == Some(1),
+        is_account_closed: optional_column("closings")? > Some(0),
         options: MailOptions::default(),
     })
 }

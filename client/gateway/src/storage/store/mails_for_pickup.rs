@@ -6,7 +6,7 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::database::Query;
 use super::{Store, address, millis, protocol, tasks, time};
-use crate::model::{MailForPickup, Task};
+use crate::model::{MailForPickup, MailOptions, Task, reference};
 use crate::storage::encryption_at_rest;
 
 /// The head start of the recipient, who is waiting for the opened mail, over the sender's delivery certificate, which
@@ -14,7 +14,7 @@ use crate::storage::encryption_at_rest;
 const CERTIFICATE_DELAY: Span = Span::from_seconds(1);
 
 impl Store {
-    /// Stores a delivery. Returns `false`, and changes nothing, if its exchange already has one.
+    /// Stores a delivery. Returns `false`, and changes nothing, if its exchange has one, or has been erased.
     ///
     /// # Errors
     ///
@@ -44,17 +44,29 @@ impl Store {
         self.delivery_where(select!(deliveries, "WHERE exchange = $1"), exchange).await
     }
 
+    /// The delivery with this number or exchange, unless several have that number. Its token is not decrypted.
+    pub(crate) async fn delivery_by_number(&self, search_text: &str) -> sqlx::Result<Option<MailForPickup>> {
+        let Some(digits) = reference::read_number(search_text) else { return Ok(None) };
+        let query = sqlx::query(select!(deliveries, "WHERE exchange BETWEEN $1 AND $2"));
+        let query = query.bind(format!("{digits:0<64}")).bind(format!("{digits:f<64}"));
+        let mut deliveries = self.fetch_deliveries(query).await?;
+        Ok(deliveries.pop().filter(|_| deliveries.is_empty()))
+    }
+
     async fn delivery_where(&self, query: &'static str, value: &str) -> sqlx::Result<Option<MailForPickup>> {
-        let delivery = self.fetch_deliveries(sqlx::query(query).bind(value)).await?.pop();
-        let Some(mut delivery) =
-            delivery.filter(|delivery| delivery.recipient.as_str() != super::erasures::NOBODY)
-        else {
+        let Some(mut delivery) = self.fetch_deliveries(sqlx::query(query).bind(value)).await?.pop() else {
             return Ok(None);
         };
         if let Some(token) = delivery.token.as_mut().filter(|token| encryption_at_rest::is_encrypted(token)) {
             *token = self.decrypt(token)?;
         }
         Ok(Some(delivery))
+    }
+
+    /// The second factor and the confirmer that a letter has kept from its removed sender.
+    pub(crate) async fn inherited_options(&self, exchange: &str) -> sqlx::Result<MailOptions> {
+        let query = sqlx::query("SELECT options FROM deliveries WHERE exchange = $1").bind(exchange);
+        self.read_options(&self.database.fetch_optional(query).await?.ok_or(sqlx::Error::RowNotFound)?)
     }
 
     /// The recipients' records of the mails that the query selects. Their tokens are not decrypted.
@@ -124,11 +136,12 @@ impl Store {
     }
 }
 
-/// Stores a delivery, unless there is one of its exchange.
+/// Stores a delivery, unless its exchange has one, or has been erased.
 pub(super) async fn insert(connection: &mut AnyConnection, delivery: &MailForPickup) -> sqlx::Result<bool> {
     let query = sqlx::query(
         "INSERT INTO deliveries (link, exchange, cluster, sender, recipient, language, protocol, created, expires, \
-         identity, encrypted) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, 1) ON CONFLICT DO NOTHING",
+         identity, encrypted) SELECT $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, 1 \
+         WHERE NOT EXISTS (SELECT 1 FROM erasures WHERE exchange = $2) ON CONFLICT DO NOTHING",
     )
     .bind(&delivery.link)
     .bind(&delivery.exchange)

@@ -20,6 +20,7 @@ mod by_recipient;
 mod cleanups;
 pub mod closed_accounts;
 mod confirmations;
+pub(crate) mod custody;
 pub mod customers;
 mod daily_counts;
 mod database;
@@ -31,7 +32,8 @@ mod encryption;
 mod erasures;
 mod event_feed;
 mod evidence;
-pub mod file_audit;
+mod fence;
+pub(crate) mod file_audit;
 pub(crate) mod gateway_domains;
 pub(crate) mod generation;
 mod group_commit;
@@ -41,24 +43,27 @@ pub(crate) mod idempotent_requests;
 pub mod journal;
 mod key_directories;
 mod logins;
+pub(crate) mod mail_files;
 mod mail_sizes;
 pub(crate) mod mailings;
-mod mails;
+pub(crate) mod mails;
 mod mails_for_pickup;
 mod notices;
 pub(crate) mod one_time_codes;
+pub mod orphans;
 mod outages;
 pub mod paginated_queries;
 pub mod personal_data_erasure;
 pub(crate) mod polls;
+mod portal_codes;
 pub(crate) mod portal_drafts;
 pub(crate) mod portal_sessions;
 mod postgres_sessions;
 pub(crate) mod postgres_url;
 pub(crate) mod probe;
+pub(crate) mod purge;
 pub(crate) mod rate_limits;
 mod received;
-mod received_retention;
 mod references;
 mod restore;
 mod retention;
@@ -90,6 +95,9 @@ use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::files::{EncryptedFiles, Files};
 pub use database::Database;
 pub(crate) use database::{MISSING_DATABASE, sqlite_address};
+
+/// How many mails are read or removed per batch, so that others can write in between.
+const BATCH_SIZE: i64 = 100;
 
 /// The gateway's database and files, with the key that decrypts them. A clone is cheap.
 #[derive(Clone)]
@@ -140,8 +148,9 @@ impl Store {
         &self.database
     }
 
-    /// The files that belong to mails.
-    pub const fn files(&self) -> &EncryptedFiles {
+    /// The product reaches a mail's files only through [`Store::mail_files`].
+    #[cfg(test)]
+    pub(crate) const fn files(&self) -> &EncryptedFiles {
         &self.files
     }
 
@@ -152,6 +161,29 @@ impl Store {
 
     fn wake_task_runner(&self) {
         self.task_added.send_replace(());
+    }
+
+    /// Runs statements with one parameter each, in one transaction.
+    async fn execute_in_transaction(&self, statements: Vec<(&'static str, String)>) -> anyhow::Result<()> {
+        Ok(self
+            .execute_queries(statements.into_iter().map(|(text, key)| sqlx::query(text).bind(key)).collect())
+            .await?)
+    }
+
+    /// Runs statements in one transaction.
+    async fn execute_queries(&self, statements: Vec<database::Query<'static>>) -> Result<()> {
+        if statements.is_empty() {
+            return Ok(());
+        }
+        let change = self.database.transact(|connection| {
+            Box::pin(async move {
+                for statement in statements {
+                    statement.execute(&mut *connection).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await
     }
 
     fn encrypt(&self, secret: &[u8]) -> Result<Vec<u8>> {

@@ -10,10 +10,9 @@ use crate::model::{Stage, Task};
 impl Store {
     /// The tasks that report a final stage to those who get a copy, and a withdrawal to the recipient.
     pub(super) async fn notice_tasks(&self, id: &str, stage: Stage) -> Result<Vec<Task>> {
-        let options = self.mail(id).await?.map(|mail| mail.options).unwrap_or_default();
-        let copies =
-            (0..options.copy_to.len()).map(|number| Task::NotifyCopy { mail: id.to_owned(), number });
-        let has_notice = stage == Stage::Withdrawn && options.withdrawal_notice.is_some();
+        let Some(mail) = self.mail(id).await? else { return Ok(Vec::new()) };
+        let copies = (0..mail.copy_to().len()).map(|number| Task::NotifyCopy { mail: id.to_owned(), number });
+        let has_notice = stage == Stage::Withdrawn && mail.options.withdrawal_notice.is_some();
         Ok(copies.chain(has_notice.then(|| Task::NotifyWithdrawal { mail: id.to_owned() })).collect())
     }
 

@@ -1,4 +1,5 @@
-//! The one-time code of each link, and counters of codes sent and of wrong attempts.
+//! One-time codes by their purpose, such as a link or its second factor, and counters of codes sent and of wrong
+//! attempts.
 
 use fairpost::Timestamp;
 use sqlx::Row as _;
@@ -9,7 +10,7 @@ use super::{Result, Store, millis, time};
 /// How long a record stays after its last code or lockout.
 const RECORD_RETENTION_MILLIS: i64 = 86_400_000;
 
-/// The state of one link's one-time codes.
+/// The state of the one-time codes for one purpose.
 #[derive(Clone, Debug)]
 pub(crate) struct CodeRecord {
     /// The code, encrypted; empty if there is none.
@@ -28,34 +29,34 @@ pub(crate) struct CodeRecord {
 }
 
 impl Store {
-    pub(crate) async fn code_record(&self, link: &str) -> Result<Option<CodeRecord>> {
-        let query = sqlx::query(select!(pickup_codes, "WHERE link = $1")).bind(link);
+    pub(crate) async fn code_record(&self, purpose: &str) -> Result<Option<CodeRecord>> {
+        let query = sqlx::query(select!(one_time_codes, "WHERE purpose = $1")).bind(purpose);
         self.database.fetch_optional(query).await?.as_ref().map(from_row).transpose()
     }
 
-    /// Updates a link's record under a lock, creating it if needed. If `change` fails, its changes are not written.
+    /// Updates a record under a lock, creating it if needed. If `change` fails, its changes are not written.
     pub(crate) async fn change_code_record<T: Send + 'static>(
         &self,
-        link: &str,
+        purpose: &str,
         change: impl FnOnce(&mut CodeRecord) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let link = link.to_owned();
+        let purpose = purpose.to_owned();
         let transaction = self.database.transact(|connection| {
             Box::pin(async move {
                 // This upsert takes the row lock in PostgreSQL.
                 let lock = concat!(
-                    "INSERT INTO pickup_codes (link, code, made, counted_from, sent, wrong, closed_until) \
-                     VALUES ($1, $2, 0, 0, 0, 0, 0) ON CONFLICT (link) DO UPDATE SET link = $1 RETURNING ",
-                    columns!(pickup_codes)
+                    "INSERT INTO one_time_codes (purpose, code, made, counted_from, sent, wrong, closed_until) \
+                     VALUES ($1, $2, 0, 0, 0, 0, 0) ON CONFLICT (purpose) DO UPDATE SET purpose = $1 RETURNING ",
+                    columns!(one_time_codes)
                 );
-                let lock = sqlx::query(lock).bind(&link).bind(Vec::new());
+                let lock = sqlx::query(lock).bind(&purpose).bind(Vec::new());
                 let mut record = from_row(&lock.fetch_one(&mut *connection).await?)?;
                 let result = change(&mut record);
                 if result.is_ok() {
-                    let update = "UPDATE pickup_codes SET code = $2, made = $3, counted_from = $4, sent = $5, \
-                                  wrong = $6, closed_until = $7, return_id = $8, bounced = $9 WHERE link = $1";
+                    let update = "UPDATE one_time_codes SET code = $2, made = $3, counted_from = $4, sent = $5, \
+                                  wrong = $6, closed_until = $7, return_id = $8, bounced = $9 WHERE purpose = $1";
                     let update = sqlx::query(update)
-                        .bind(&link)
+                        .bind(&purpose)
                         .bind(record.code)
                         .bind(millis(record.created_at))
                         .bind(millis(record.window_start))
@@ -74,14 +75,15 @@ impl Store {
 
     /// Records that the mail with this return path has bounced. Returns `false` if its code is not the newest.
     pub(crate) async fn mark_code_bounced(&self, return_id: &str) -> Result<bool> {
-        let query = sqlx::query("UPDATE pickup_codes SET bounced = 1 WHERE return_id = $1").bind(return_id);
+        let query = sqlx::query("UPDATE one_time_codes SET bounced = 1 WHERE return_id = $1").bind(return_id);
         Ok(self.database.execute(query).await? > 0)
     }
 
     /// Removes the records whose last code (`made`) and lockout (`closed_until`) are both past retention.
     pub(crate) async fn remove_old_codes(&self, now: Timestamp) -> Result<()> {
         let is_old = "made < $1 AND closed_until < $1";
-        self.remove_in_batches("pickup_codes", "link", is_old, millis(now) - RECORD_RETENTION_MILLIS).await
+        self.remove_in_batches("one_time_codes", "purpose", is_old, millis(now) - RECORD_RETENTION_MILLIS)
+            .await
     }
 }
 

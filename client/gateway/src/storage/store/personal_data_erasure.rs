@@ -6,12 +6,13 @@ use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::closed_accounts::{Tenure, in_domain_sql};
-use super::columns::MAIL_COLUMNS;
+use super::custody::Candidates;
 use super::disabled_links::is_answerable_sql;
+use super::purge::Occasion;
 use super::received::is_received_by_sql;
-use super::retention::BATCH_SIZE;
 use super::{Result, Store, read_count, usage};
 use crate::common::concurrently;
+use crate::model::custody::{Custody, MailFile, Reader};
 use crate::model::mail_state::{IS_UNDECIDABLE, LACKS_VERDICT};
 use crate::model::{AddressOrDomain, address_hash, reference};
 
@@ -38,6 +39,8 @@ pub struct PersonalData {
     pub portal_records: u64,
     /// Mails that other customers sent to this address. They are their senders' evidence, and are not erased.
     pub mails_of_others: u64,
+    /// Letters from this address that stay with the recipients who have accepted them.
+    pub letters_with_recipients: u64,
 }
 
 /// The SQL conditions for the rows of these users under one owner, whose `$1` is `address_or_domain`.
@@ -168,6 +171,12 @@ impl Store {
             .await?,
             ..PersonalData::default()
         };
+        let has_page = "EXISTS (SELECT 1 FROM deliveries WHERE exchange = mails.exchange)";
+        let to_others = format!("{is_sent} AND NOT ({is_received}) AND {has_page}");
+        let stays =
+            |custody: &Custody| custody.without_sender().may_read(Reader::Recipient, MailFile::Sealed);
+        let candidates = Candidates::new("mails", "created", to_others).with_key(address_or_domain);
+        data.letters_with_recipients = self.database.count_custodies(candidates, stays).await?;
         if let Some(address) = scope.active_address() {
             for table in ["sessions", "accounts", "drafts", "files"] {
                 data.portal_records +=
@@ -230,7 +239,7 @@ impl Store {
         Box::pin(self.erase_in(&AddressOrDomain::Address(address.clone()), ownership_period)).await
     }
 
-    /// Erases all data about these users under one owner, except the other party's evidence. Open mails to them state
+    /// Erases all data about these users under one owner, except the other party's evidence and accepted letters. Open mails to them state
     /// that their links were disabled. It can be repeated after a failure.
     ///
     /// # Errors
@@ -268,23 +277,10 @@ impl Store {
             address_or_domain,
         )
         .await?;
-        let select_sent = format!(
-            "SELECT {MAIL_COLUMNS} FROM mails WHERE {} ORDER BY created LIMIT $2",
-            scope.sent_mails_sql()
-        );
-        loop {
-            let mails = self
-                .fetch_mails(
-                    sqlx::query(AssertSqlSafe(select_sent.as_str())).bind(address_or_domain).bind(BATCH_SIZE),
-                )
-                .await?;
-            concurrently::try_map(&mails, |mail| self.remove_mail(mail)).await?;
-            // A hold that was placed meanwhile has kept its mail, which the next batch would have again.
-            self.expect_no_hold(users, ownership_period).await?;
-            if mails.is_empty() {
-                break;
-            }
-        }
+        let sent_mails =
+            Candidates::new("mails", "created", scope.sent_mails_sql()).with_key(address_or_domain);
+        self.purge_all(sent_mails, Occasion::SenderRemoved).await?;
+        self.redact_responses(users.domain()).await?;
         // In one pass, since no index has a recipient's domain.
         let select_received = format!(
             "SELECT exchange, CAST(CASE WHEN {} THEN 1 ELSE 0 END AS BIGINT) AS is_open FROM deliveries WHERE {}",
@@ -304,7 +300,7 @@ impl Store {
             {
                 self.disable_link(&mail).await?;
             }
-            self.remove_delivery_of(exchange).await
+            self.purge(exchange, Occasion::RecipientRemoved).await
         })
         .await?;
         let select_entries = format!(
@@ -317,11 +313,12 @@ impl Store {
                 sqlx::query(AssertSqlSafe(select_entries.as_str())).bind(address_or_domain),
             )
             .await?;
-        concurrently::try_map(
-            &rows,
-            |row| async move { self.remove_received(row.try_get("exchange")?).await },
-        )
+        concurrently::try_map(&rows, |row| async move {
+            self.purge(row.try_get("exchange")?, Occasion::RecipientRemoved).await
+        })
         .await?;
+        // A hold that was placed meanwhile has kept its mail.
+        self.expect_no_hold(users, ownership_period).await?;
         self.execute_all(
             &usage::anonymize(&scope.matches_users_sql("sender"), ownership_period),
             address_or_domain,
@@ -332,8 +329,8 @@ impl Store {
         if scope.active_address().is_some() {
             let active_user_deletions = [
                 "DELETE FROM customers WHERE hash = $1",
-                "DELETE FROM pickup_codes WHERE link = 'portal:' || $1",
-                "DELETE FROM pickup_logins WHERE link = 'portal:' || $1",
+                "DELETE FROM one_time_codes WHERE purpose = 'portal:' || $1",
+                "DELETE FROM portal_codes WHERE address_hash = $1",
             ];
             deletions.extend(active_user_deletions.map(str::to_owned));
         }

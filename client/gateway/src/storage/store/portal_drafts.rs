@@ -18,7 +18,7 @@ use super::{Database, Result, Store, address, millis, read_count, time};
 use crate::common::concurrently;
 pub(crate) use crate::model::mailing::StoredFile as DraftFile;
 use crate::model::{SecondFactor, domain, random_id};
-use crate::storage::files::EncryptingWriter;
+use crate::storage::files::{EncryptingWriter, SpooledBuffer};
 
 const DRAFT_RETENTION: Span = Span::from_seconds(30 * 86_400);
 /// No file takes longer to be stored.
@@ -318,6 +318,11 @@ impl Store {
         attached
     }
 
+    /// The content of a draft's or a mailing's file; `None` if it is missing or damaged.
+    pub(crate) async fn read_draft_file(&self, id: &str) -> anyhow::Result<Option<SpooledBuffer>> {
+        self.files.read_usable(&draft_file_name(id)).await
+    }
+
     pub(crate) async fn remove_draft_file(&self, draft: &Draft, file: &str) -> anyhow::Result<()> {
         let detach = sqlx::query("UPDATE portal_files SET draft = '' WHERE id = $1 AND draft = $2");
         if self.edit_draft(draft, None, detach.bind(file.to_owned()).bind(draft.id.clone())).await? {
@@ -374,13 +379,8 @@ impl Store {
 }
 
 impl Database {
-    /// The names of all drafts' files, in a database of any version.
+    /// The names of all drafts' files.
     pub(crate) async fn draft_file_names(&self) -> Result<Vec<String>> {
-        if !super::schema::has_table(&mut *self.pool().acquire().await?, self.is_sqlite(), "portal_files")
-            .await?
-        {
-            return Ok(Vec::new());
-        }
         let rows = self
             .fetch_with_scan_timeout(sqlx::query("SELECT id FROM portal_files WHERE draft <> ''"))
             .await?;

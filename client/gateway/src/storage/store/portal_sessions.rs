@@ -26,32 +26,7 @@ impl Store {
         self.database.execute(self.insert_session(digest, session)?).await.map(drop)
     }
 
-    /// On a sign-in code's first use, adds the session and sets the code's expiry. Later uses change nothing.
-    pub(crate) async fn redeem_portal_code(
-        &self,
-        code_digest: &str,
-        code_expires_at: Timestamp,
-        digest: &str,
-        session: &PortalSession,
-    ) -> Result<()> {
-        let redeem =
-            sqlx::query("UPDATE pickup_logins SET link = '', ends = $2 WHERE digest = $1 AND link <> ''");
-        let (redeem, insert) = (
-            redeem.bind(code_digest.to_owned()).bind(millis(code_expires_at)),
-            self.insert_session(digest, session)?,
-        );
-        let change = self.database.transact(|connection| {
-            Box::pin(async move {
-                if redeem.execute(&mut *connection).await?.rows_affected() > 0 {
-                    insert.execute(connection).await?;
-                }
-                Ok(())
-            })
-        });
-        change.await
-    }
-
-    fn insert_session(&self, digest: &str, session: &PortalSession) -> Result<Query<'static>> {
+    pub(super) fn insert_session(&self, digest: &str, session: &PortalSession) -> Result<Query<'static>> {
         let insert = "INSERT INTO portal_sessions (digest, address, domain, account, provider_session, created, ends, \
                       content) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
         let PortalSession { address, account, provider_session, .. } = session;
@@ -113,7 +88,7 @@ impl Store {
 
     /// Voids the codes that were mailed to this user, and have not started a session.
     pub(crate) async fn void_sign_in_codes(&self, user: &Address) -> Result<()> {
-        let delete = sqlx::query("DELETE FROM pickup_logins WHERE link = 'portal:' || $1");
+        let delete = sqlx::query("DELETE FROM portal_codes WHERE address_hash = $1 AND is_redeemed = 0");
         self.database.execute(delete.bind(address_hash(user))).await.map(drop)
     }
 

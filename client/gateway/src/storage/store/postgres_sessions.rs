@@ -10,6 +10,8 @@ use sqlx::AssertSqlSafe;
 use sqlx::any::AnyPoolOptions;
 use sqlx::{AnyConnection, Connection as _, Executor as _};
 
+use super::fence::SCHEMA_SETTING;
+use super::schema::CURRENT;
 use super::{Error, Result, read_count};
 
 pub(super) const MAX_CONNECTIONS: u32 = 16;
@@ -49,7 +51,7 @@ impl Sessions {
             [5, 10, 14].map(|fifteenths| timeout.as_millis() * fifteenths / 15);
         // Not as start-up parameters, which PgBouncer refuses. At a stricter isolation level, concurrent changes fail.
         let setup = format!(
-            "SET default_transaction_isolation = 'read committed'; \
+            "SET default_transaction_isolation = 'read committed'; SET {SCHEMA_SETTING} = {CURRENT}; \
              SET idle_in_transaction_session_timeout = {idle_millis}; SET lock_timeout = {lock_millis}; \
              SET tcp_keepalives_idle = 30; SET tcp_keepalives_interval = 10; SET tcp_keepalives_count = 3; \
              SELECT pg_advisory_lock_shared({gateway_id}, {generation})"

@@ -11,8 +11,9 @@ use fairpost::Timestamp;
 use sqlx::Row as _;
 
 use super::{Store, millis, time};
+use crate::model::custody::MailFile;
 use crate::model::mail_state::IS_UNDECIDABLE;
-use crate::model::{proof_file, random_id, sealed_file};
+use crate::model::random_id;
 use crate::storage::files::probe_name;
 
 /// How many mails of each kind are tried.
@@ -69,7 +70,7 @@ impl Store {
         // Only local files can have a wrong owner or mode, so remote ones (`are_far`) are not tested.
         let mut is_readable = self.files.are_far();
         for row in newest.context("the database can't be read")? {
-            let name = sealed_file(row.try_get("exchange")?);
+            let name = MailFile::Sealed.name(row.try_get("exchange")?);
             let subject: Option<Vec<u8>> = row.try_get("encrypted_subject")?;
             // If neither the row nor the file can be decrypted, the cause is a wrong key and not damage.
             if subject.is_some_and(|subject| self.decrypt(&subject).is_err())
@@ -146,7 +147,7 @@ impl Store {
             {
                 let exchange: &str = row.try_get("exchange")?;
                 let is_archived = matches!(row.try_get::<i64, _>("archived"), Ok(1));
-                names.insert(if is_archived { proof_file(exchange) } else { sealed_file(exchange) });
+                names.insert(if is_archived { MailFile::Proof } else { MailFile::Sealed }.name(exchange));
             }
         }
         Ok(names)

@@ -5,14 +5,15 @@ use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
+use super::BATCH_SIZE;
 use super::closed_accounts::Tenure;
 use super::database::Query;
 use super::paginated_queries::{Cursor, MailFilter, owner_column};
-use super::retention::BATCH_SIZE;
-use super::{Database, Result, Store, address, decode_error, millis, protocol, schema, tasks, time};
+use super::{Result, Store, address, decode_error, millis, protocol, tasks, time};
 use crate::model::retention::days;
 use crate::model::{
-    AddressOrDomain, MailForPickup, ReceivedMail, ReceivedStage, ReceivedTopic, Task, domain, reference,
+    AddressOrDomain, LetterHashes, MailForPickup, ReceivedMail, ReceivedStage, ReceivedTopic, Task, domain,
+    reference,
 };
 
 impl Store {
@@ -77,6 +78,21 @@ impl Store {
         Ok(self.fetch_received(query).await?.pop())
     }
 
+    pub(crate) async fn set_letter_hashes(&self, exchange: &str, hashes: &LetterHashes) -> Result<()> {
+        let update = sqlx::query("UPDATE received_mails SET hashes = $2 WHERE exchange = $1");
+        self.database
+            .commit_statement(update.bind(exchange.to_owned()).bind(self.encrypt_json(hashes)?))
+            .await
+    }
+
+    /// The hashes that were stored before an accepted letter was deleted.
+    pub(crate) async fn letter_hashes(&self, exchange: &str) -> Result<Option<LetterHashes>> {
+        let query =
+            sqlx::query("SELECT hashes FROM received_mails WHERE exchange = $1 AND hashes IS NOT NULL");
+        let row = self.database.fetch_optional(query.bind(exchange)).await?;
+        row.map(|row| self.decrypt_json(&row.try_get::<Vec<u8>, _>("hashes")?)).transpose()
+    }
+
     /// The received mail with this number or exchange, unless several have that number.
     pub(crate) async fn received_by_number(&self, search_text: &str) -> Result<Option<ReceivedMail>> {
         let Some(digits) = reference::read_number(search_text) else { return Ok(None) };
@@ -84,11 +100,6 @@ impl Store {
         let query = query.bind(format!("{digits:0<64}")).bind(format!("{digits:f<64}"));
         let mut mails = self.fetch_received(query).await?;
         Ok(mails.pop().filter(|_| mails.is_empty()))
-    }
-
-    /// Whether the mail came to its domain's current owner.
-    pub(crate) async fn is_for_current_owner(&self, mail: &ReceivedMail) -> Result<bool> {
-        Ok(self.ownership_period(domain(&mail.recipient), 0).await?.from <= mail.created)
     }
 
     /// The current owner's mails that came or changed after the position `after`, each with its own position.
@@ -159,13 +170,6 @@ impl Store {
     }
 }
 
-impl Database {
-    /// Whether the schema has the registers. Backups and checks also read older ones.
-    pub(super) async fn has_registers(&self) -> Result<bool> {
-        schema::has_table(&mut *self.pool().acquire().await?, self.is_sqlite(), "received_mails").await
-    }
-}
-
 /// The SQL condition on `received_mails` for the owner `$1`, in lower case.
 pub(super) fn is_received_by_sql(owner: &AddressOrDomain, tenure: Tenure) -> String {
     format!("{} = $1 AND {}", owner_column(owner, "lower(recipient)"), tenure.contains_sql("created"))
@@ -183,7 +187,7 @@ async fn queue_call(connection: &mut AnyConnection, exchange: String, topic: Rec
 
 fn from_row(row: &AnyRow) -> Result<ReceivedMail> {
     let (stage, verdict): (&str, Option<i64>) = (row.try_get("stage")?, row.try_get("pickup_verdict")?);
-    let recorded_stage = ReceivedStage::ALL.into_iter().find(|known| known.name() == stage);
+    let recorded_stage = ReceivedStage::from_name(stage);
     Ok(ReceivedMail {
         exchange: row.try_get("exchange")?,
         cluster: row.try_get("cluster")?,

@@ -13,8 +13,9 @@ use sha2::Sha256;
 use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
+use super::BATCH_SIZE;
 use super::columns::MAIL_COLUMNS;
-use super::retention::BATCH_SIZE;
+use super::database::Query;
 use super::{Result, Store, decode_error, millis};
 use crate::model::{Mail, MailOptions, domain, random_id, reference};
 
@@ -180,9 +181,13 @@ impl Store {
         change.await
     }
 
-    /// Erases what a mail's row says about its content, except for the hashes that tie the sender's files to it.
-    /// `keeps_reference` preserves the fields by which it is searched.
-    pub(super) async fn mark_archived(&self, mail: &Mail, keeps_reference: bool) -> Result<()> {
+    /// The statements that erase what a mail's row says about its content, except for the hashes that tie the sender's
+    /// files to it. `keeps_reference` preserves the fields by which it is searched.
+    pub(super) async fn archiving_statements(
+        &self,
+        mail: &Mail,
+        keeps_reference: bool,
+    ) -> Result<Vec<Query<'static>>> {
         let is_undecidable = mail.undecidable_since().is_some();
         let mut attachments = mail.options.attachments.clone();
         attachments.files.iter_mut().for_each(|file| file.name = None);
@@ -210,15 +215,6 @@ impl Store {
                       message_id = '', options = $3, reference_hash = $4 WHERE id = $1";
         let update =
             sqlx::query(update).bind(mail.id.clone()).bind(self.encrypt(b"")?).bind(options).bind(hash);
-        let change = self.database.transact(|connection| {
-            Box::pin(async move {
-                update.execute(&mut *connection).await?;
-                if let Some(delete) = delete {
-                    delete.execute(connection).await?;
-                }
-                Ok(())
-            })
-        });
-        change.await
+        Ok([update].into_iter().chain(delete).collect())
     }
 }

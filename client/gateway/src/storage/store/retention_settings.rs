@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use fairpost::Timestamp;
-use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
-use super::{Database, Result, decode_error, millis, read_count, time};
-use crate::model::Mail;
+use super::custody::{Candidates, days_before};
+use super::{Database, Result, decode_error, millis, time};
+use crate::model::custody::{Custody, MailRows, Period, Periods};
 use crate::model::retention::{Record, Setting};
 
 impl Database {
@@ -46,31 +46,25 @@ impl Database {
     }
 
     /// How many mails lose their content, evidence or reference if the setting has this value at this time.
-    /// `held_until` is the end of a domain's own retention period.
     pub(crate) async fn mails_affected(&self, setting: Setting, value: u32, at: Timestamp) -> Result<u64> {
-        let condition = match setting {
-            Setting::ContentDays => "archived = 0",
-            Setting::EvidenceDays => "1 = 1",
-            Setting::KeepReferences => "archived = 0 AND reference_hash IS NOT NULL",
+        let period = Some(Period { days: value, reduction: None });
+        let periods = Periods { content: period, evidence: period, opening_days: None };
+        let is_due = format!("expires < {} AND kept_until < {}", days_before(at, value), millis(at));
+        let (condition, sent_rows, received_rows) = match setting {
+            Setting::ContentDays => ("archived = 0", MailRows::Details, Some(MailRows::ReceivedLetter)),
+            Setting::EvidenceDays => ("true", MailRows::SentRecord, Some(MailRows::ReceivedEntry)),
+            Setting::KeepReferences => {
+                ("archived = 0 AND reference_hash IS NOT NULL", MailRows::Details, None)
+            }
         };
-        let query = format!(
-            "SELECT COUNT(*) AS number FROM mails WHERE {condition} AND held_until < $1 \
-             AND expires < $1 - $2 * 86400000 AND NOT ({})",
-            Mail::is_open_sql()
-        );
-        let count = async |query: &str| {
-            let query = sqlx::query(AssertSqlSafe(query)).bind(millis(at)).bind(i64::from(value));
-            read_count(&self.fetch_with_scan_timeout(query).await?)
-        };
-        if setting == Setting::KeepReferences {
-            return count(&query).await;
-        }
+        let loses = |custody: &Custody, rows| custody.is_stored(rows) && !custody.keeps(rows, periods, at);
+        let candidates = |table| Candidates::new(table, "expires", format!("{is_due} AND {condition}"));
+        let sent_count =
+            self.count_custodies(candidates("mails"), |custody| loses(custody, sent_rows)).await?;
+        let Some(received_rows) = received_rows else { return Ok(sent_count) };
         // A mail between two customers counts once.
-        let received_query = format!(
-            "SELECT COUNT(*) AS number FROM received_mails WHERE {condition} AND kept_until < $1 \
-             AND expires < $1 - $2 * 86400000 AND NOT EXISTS (SELECT 1 FROM mails \
-             WHERE mails.exchange = received_mails.exchange AND {condition} AND held_until < $1)"
-        );
-        Ok(count(&query).await? + count(&received_query).await?)
+        let loses_only_entry =
+            |custody: &Custody| loses(custody, received_rows) && !loses(custody, sent_rows);
+        Ok(sent_count + self.count_custodies(candidates("received_mails"), loses_only_entry).await?)
     }
 }

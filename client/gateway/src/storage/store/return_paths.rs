@@ -65,7 +65,7 @@ impl Store {
     /// Whether the gateway has sent anything with this return path.
     pub(crate) async fn knows_return_path(&self, id: &str) -> Result<bool> {
         let query = "SELECT 1 FROM return_paths WHERE id = $1 UNION ALL SELECT 1 FROM mails WHERE id = $1 \
-                     UNION ALL SELECT 1 FROM pickup_codes WHERE return_id = $1";
+                     UNION ALL SELECT 1 FROM one_time_codes WHERE return_id = $1";
         Ok(self.database.fetch_optional(sqlx::query(query).bind(id)).await?.is_some())
     }
 

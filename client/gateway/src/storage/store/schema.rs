@@ -2,7 +2,7 @@
 //!
 //! Migration `n` turns version `n - 1` into `n`. Once released it never changes: add another. All that are missing run
 //! in one transaction. A database that is up to date gets no DDL, which would queue behind PostgreSQL's locks and block
-//! the writers behind it. CONTRIBUTING.md says how to write one under which older gateways keep running.
+//! the writers behind it. CONTRIBUTING.md says how to write one.
 //!
 //! `schema.sql` shows the result of all migrations (`tests::schema`).
 
@@ -10,10 +10,10 @@ use anyhow::{Context as _, ensure};
 use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Executor as _, Row as _};
 
-use super::Database;
+use super::{Database, fence, millis};
 
-/// In the SQL that SQLite and PostgreSQL share; `{bytes}` stands for the binary type.
-const MIGRATIONS: [&str; 22] = [
+/// In the SQL that SQLite and PostgreSQL share; `{bytes}` stands for the binary type, and `{now}` for the time.
+const MIGRATIONS: [&str; 23] = [
     include_str!("migrations/1_initial.sql"),
     include_str!("migrations/2_encryption.sql"),
     include_str!("migrations/3_reports.sql"),
@@ -36,11 +36,12 @@ const MIGRATIONS: [&str; 22] = [
     include_str!("migrations/20_brake.sql"),
     include_str!("migrations/21_domains.sql"),
     include_str!("migrations/22_received.sql"),
+    include_str!("migrations/23_own_tables.sql"),
 ];
 /// The schema version that this program uses.
 pub(crate) const CURRENT: usize = MIGRATIONS.len();
 /// The current schema, and that of the oldest program that may use it.
-const COMPATIBILITY: (usize, usize) = (22, 20);
+const COMPATIBILITY: (usize, usize) = (23, 23);
 const _: () = assert!(COMPATIBILITY.0 == CURRENT, "say which programs may use the new schema");
 /// How often a migration asks for its locks while gateways run.
 const MAX_LOCK_ATTEMPTS: u32 = 60;
@@ -71,6 +72,21 @@ impl Database {
         ensure!(version <= CURRENT, NewerSchema(version));
         Ok(())
     }
+
+    /// Fails if the schema is older than this program's. Call it in a command that must not migrate it.
+    ///
+    /// # Errors
+    ///
+    /// When the schema is older than [`CURRENT`], or can't be read.
+    pub async fn expect_migrated(&self) -> anyhow::Result<()> {
+        let version = self.schema_version().await?;
+        ensure!(
+            version >= CURRENT,
+            "the database has schema {version}, and this program uses {CURRENT}: this command changes nothing, so run \
+             `fairpost-gateway migrate` first. That can't be undone: see docs/operating/upgrade.md"
+        );
+        Ok(())
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -96,12 +112,29 @@ pub(crate) async fn apply_next(
     apply(&Database::open(address).await?, &[&MIGRATIONS[..], &[migration]].concat(), oldest_compatible).await
 }
 
+/// Migrates with another text for the last migration.
+#[cfg(test)]
+pub(super) async fn apply_instead_of_last(address: &str, migration: &str) -> anyhow::Result<()> {
+    let database = Database::open_unmigrated(address).await?;
+    let result =
+        apply(&database, &[&MIGRATIONS[..CURRENT - 1], &[migration]].concat(), COMPATIBILITY.1).await;
+    database.close().await;
+    result
+}
+
 /// Runs the missing migrations. Programs from schema `oldest_compatible` on may use the result.
 async fn apply(database: &Database, migrations: &[&str], oldest_compatible: usize) -> anyhow::Result<()> {
     let mut tries = 0;
-    while read_version(&mut *database.pool().acquire().await?, database.is_sqlite()).await?
-        < Some(migrations.len())
-    {
+    loop {
+        let stored_version =
+            read_version(&mut *database.pool().acquire().await?, database.is_sqlite()).await?;
+        if stored_version >= Some(migrations.len()) {
+            return Ok(());
+        }
+        let excludes_gateways = stored_version.is_some_and(|version| version < oldest_compatible);
+        if database.is_sqlite() && excludes_gateways && migrations.len() >= CURRENT {
+            fence::lock_sqlite(database).await?;
+        }
         tries += 1;
         match Box::pin(try_applying(database, migrations, oldest_compatible)).await {
             Err(error) if is_lock_timeout(&error) => {
@@ -115,7 +148,6 @@ async fn apply(database: &Database, migrations: &[&str], oldest_compatible: usiz
             result => return result,
         }
     }
-    Ok(())
 }
 
 async fn try_applying(
@@ -140,13 +172,14 @@ async fn try_applying(
         }
         Some(_) if is_sqlite => {}
         Some(stored_version) if stored_version < oldest_compatible => {
-            expect_no_gateway(&mut transaction, stored_version).await?
+            fence::expect_no_gateway(&mut transaction, stored_version).await?
         }
         // Running gateways queue behind the migration's wait for a lock, so it times out before they detect a deadlock.
         Some(_) => transaction.execute("SET LOCAL lock_timeout = 200").await.map(drop)?,
     }
     for (version, migration) in (1_i64..).zip(migrations).skip(stored_version.unwrap_or(0)) {
         let migration = migration.replace("{bytes}", if is_sqlite { "BLOB" } else { "BYTEA" });
+        let migration = migration.replace("{now}", &millis(fairpost::now()).to_string());
         let error_context = || format!("the database can't be migrated to schema {version}");
         transaction.execute(AssertSqlSafe(migration.as_str())).await.with_context(error_context)?;
         let record = sqlx::query("INSERT INTO schema_versions (version, program) VALUES ($1, $2)");
@@ -157,6 +190,9 @@ async fn try_applying(
             "INSERT INTO schema_compatibility (version, oldest) VALUES ({target}, {oldest_compatible})"
         );
         transaction.execute(AssertSqlSafe(record)).await?;
+        if !is_sqlite && stored_version < Some(oldest_compatible) {
+            fence::reject_older_writers(&mut transaction, oldest_compatible).await?;
+        }
     }
     transaction.commit().await?;
     tracing::info!(schema = target, "the database was migrated");
@@ -166,20 +202,6 @@ async fn try_applying(
 /// Whether PostgreSQL's `lock_timeout` has ended a statement.
 pub(super) fn is_lock_timeout(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(sqlx::Error::Database(error)) if error.code().as_deref() == Some("55P03"))
-}
-
-/// Fails if a gateway is connected, since it checks the schema only at its start. Its last statements identify it.
-async fn expect_no_gateway(connection: &mut AnyConnection, stored_version: usize) -> anyhow::Result<()> {
-    let query = "SELECT COALESCE(host(client_addr), 'the local socket') FROM pg_stat_activity \
-                 WHERE datname = current_database() AND usename = current_user AND pid <> pg_backend_pid() \
-                 AND state_change > clock_timestamp() - interval '1 minute' \
-                 AND query ~ ' (tasks|heartbeats|mails|deliveries|timeline) .*[$]1' LIMIT 1";
-    let Some(row) = sqlx::query(query).fetch_optional(connection).await? else { return Ok(()) };
-    anyhow::bail!(
-        "the database was not migrated: a gateway with schema {stored_version} is still connected from {}, and can't \
-         run beside this version. Stop all gateways first: see docs/operating/upgrade.md",
-        row.try_get::<&str, _>(0)?
-    )
 }
 
 /// The version on record; none if the database is empty or of 0.1.0-2.

@@ -23,7 +23,6 @@ CREATE TABLE mails (
     expires BIGINT NOT NULL, -- The deadline for accepting it.
     stage TEXT NOT NULL, -- `Stage::name`.
     decided BIGINT, -- When its final stage was recorded.
-    detail TEXT NOT NULL, -- The mail server's reason, if it is undeliverable.
     encrypted_subject BLOB,
     posted BIGINT, -- The time by which it was posted, once the cluster has confirmed that.
     archived BIGINT NOT NULL DEFAULT 0, -- 1 once the content is deleted, and only the evidence is kept.
@@ -33,14 +32,13 @@ CREATE TABLE mails (
     opening_expires BIGINT NOT NULL DEFAULT 1, -- 1 while the cleanup has yet to decide whether to delete the opening.
     opening_days BIGINT, -- How long the opening is kept; NULL for as long as the content.
     opening_unmailed BIGINT NOT NULL DEFAULT 0, -- 0 if a gateway before 0.9.0 has mailed the opening.
-    held_until BIGINT NOT NULL DEFAULT 0, -- The end of the domain's own retention period; 0 if none is running.
+    kept_until BIGINT NOT NULL DEFAULT 0, -- The end of the domain's own retention period; 0 if none is running.
     has_terms BIGINT NOT NULL DEFAULT 0, -- 1 once it has its rows in reference_terms.
     undecidable BIGINT, -- When the cluster said that it can no longer decide the mail.
-    opening_erased BIGINT NOT NULL DEFAULT 0, -- Unused.
-    opening_from_outcome BIGINT NOT NULL DEFAULT 0, -- 0 for a mail from before 0.5.0.
     restored BIGINT NOT NULL DEFAULT 0, -- 1 if a restore leaves it unknown whether the invitation was sent.
     link_disabled BIGINT NOT NULL DEFAULT 0, -- 1 once the provider has disabled the link of the open mail.
-    delay BIGINT NOT NULL DEFAULT 0 -- `Delay` in delays.rs: whether the sender knows that the invitation is late.
+    delay BIGINT NOT NULL DEFAULT 0, -- `Delay` in delays.rs: whether the sender knows that the invitation is late.
+    bounce TEXT -- The mail server's reason, if the invitation has failed permanently.
 );
 CREATE INDEX mails_by_exchange ON mails (exchange);
 CREATE INDEX mails_by_domain ON mails (domain, created, id);
@@ -56,8 +54,8 @@ CREATE INDEX mails_by_sender_reference ON mails (lower(sender), reference_hash, 
     WHERE reference_hash IS NOT NULL;
 CREATE INDEX mails_by_creation ON mails (created) WHERE archived = 0;
 CREATE INDEX mails_by_decision ON mails (decided) WHERE decided IS NOT NULL;
-CREATE INDEX mails_held ON mails (held_until) WHERE held_until > 0;
-CREATE INDEX mails_with_content ON mails (expires) WHERE archived = 0 AND held_until = 0;
+CREATE INDEX mails_by_kept_until ON mails (kept_until) WHERE kept_until > 0;
+CREATE INDEX mails_with_content ON mails (expires) WHERE archived = 0 AND kept_until = 0;
 CREATE INDEX mails_by_domain_stage ON mails (domain, stage, created, id);
 CREATE INDEX mails_by_domain_attention ON mails (domain, attention, created, id) WHERE attention = 1;
 CREATE INDEX mails_without_terms ON mails (has_terms, domain, id) WHERE has_terms = 0 AND reference_hash IS NOT NULL;
@@ -65,12 +63,10 @@ CREATE INDEX mails_undecidable ON mails (id) WHERE undecidable IS NOT NULL AND d
 CREATE INDEX mails_awaited ON mails (cluster, created) WHERE undecidable IS NULL AND stage = 'sent';
 CREATE INDEX mails_unsent ON mails (stage) WHERE stage = 'sealed';
 CREATE INDEX mails_by_opening_days ON mails (opening_days, domain) WHERE opening_expires = 1 AND archived = 0;
-CREATE INDEX mails_with_opening ON mails ((CASE WHEN opening_from_outcome = 1 THEN decided ELSE created END))
-    WHERE opening_expires = 1 AND archived = 0;
+CREATE INDEX mails_with_opening ON mails ((COALESCE(decided, created))) WHERE opening_expires = 1 AND archived = 0;
 
 -- A sealed mail as its recipient sees it: a link, and what is needed to open it. A mail from another provider to a
--- customer has no row in `mails`, and a CMP2 mail to somebody who is no customer has none here. An erased mail has
--- a tombstone: see erasures.rs.
+-- customer has no row in `mails`, and a CMP2 mail to somebody who is no customer has none here.
 CREATE TABLE deliveries (
     link TEXT PRIMARY KEY, -- The secret part of the pickup page's URL.
     exchange TEXT NOT NULL UNIQUE,
@@ -86,12 +82,17 @@ CREATE TABLE deliveries (
     token BLOB, -- The cluster's signature on the verdict, encrypted.
     encrypted BIGINT NOT NULL DEFAULT 0, -- 0 in rows of 0.1.0-2 that are not encrypted yet.
     shown BIGINT, -- When the accepted mail was first shown.
-    has_mail BIGINT NOT NULL DEFAULT 0 -- 1 once it has a row in `mails` or `received_mails`, with which it is removed.
+    has_mail BIGINT NOT NULL DEFAULT 0, -- 1 once it needs no new entry in `received_mails`.
+    -- These two are set for an accepted letter whose sender has been removed.
+    kept_until BIGINT, -- The end of the period of the sender's domain; 0 if it had none.
+    options BLOB -- The second factor and the confirmer, as `MailOptions`, encrypted; NULL if there were none.
 );
 CREATE INDEX deliveries_by_expiry ON deliveries (expires);
 CREATE INDEX deliveries_unencrypted ON deliveries (link) WHERE encrypted = 0;
 CREATE INDEX deliveries_by_recipient ON deliveries (lower(recipient));
+CREATE INDEX deliveries_by_sender ON deliveries (lower(sender));
 CREATE INDEX deliveries_unchecked ON deliveries (expires) WHERE has_mail = 0;
+CREATE INDEX deliveries_without_sender ON deliveries (expires) WHERE kept_until IS NOT NULL;
 
 -- A customer's register of the mails to him. It shares the timeline and the files with `mails`.
 CREATE TABLE received_mails (
@@ -109,11 +110,13 @@ CREATE TABLE received_mails (
     decided BIGINT,
     kept_until BIGINT NOT NULL, -- The end of the domain's own retention period; 0 if it has none.
     archived BIGINT NOT NULL, -- 1 once the recipient no longer keeps the content.
-    feed_number BIGINT NOT NULL -- 0 from each change until a program polls: see event_feed.rs.
+    feed_number BIGINT NOT NULL, -- 0 from each change until a program polls: see event_feed.rs.
+    hashes BLOB -- `LetterHashes`, encrypted. They are stored before an accepted letter is deleted.
 );
 CREATE INDEX received_by_domain_feed ON received_mails (domain, feed_number, created);
 CREATE INDEX received_by_recipient_feed ON received_mails (lower(recipient), feed_number);
 CREATE INDEX received_by_domain ON received_mails (domain, created, exchange);
+CREATE INDEX received_by_sender ON received_mails (lower(sender));
 CREATE INDEX received_by_expiry ON received_mails (expires);
 CREATE INDEX received_with_content ON received_mails (expires) WHERE archived = 0;
 
@@ -121,6 +124,12 @@ CREATE INDEX received_with_content ON received_mails (expires) WHERE archived = 
 CREATE TABLE holds (
     exchange TEXT PRIMARY KEY,
     placed BIGINT NOT NULL
+);
+
+-- A mail whose content the provider has erased. It is not stored again if a copy arrives.
+CREATE TABLE erasures (
+    exchange TEXT PRIMARY KEY,
+    erased BIGINT NOT NULL
 );
 
 -- A mail's proof of posting, encrypted.
@@ -216,9 +225,9 @@ CREATE INDEX tasks_by_lane ON tasks (lane, turn) WHERE lane IS NOT NULL;
 
 -- PICKUP PAGES
 
--- A link's one-time code and its limits. rate_limits.rs stores other limits here, under keys that are no links.
-CREATE TABLE pickup_codes (
-    link TEXT PRIMARY KEY,
+-- A one-time code, and the counts that limit sending and guessing.
+CREATE TABLE one_time_codes (
+    purpose TEXT PRIMARY KEY, -- What the code opens: a link, its second factor, or the portal for a user.
     code BLOB NOT NULL, -- Encrypted; empty if there is none.
     made BIGINT NOT NULL, -- When the code was created.
     counted_from BIGINT NOT NULL, -- The start of the window for `sent`.
@@ -228,7 +237,7 @@ CREATE TABLE pickup_codes (
     return_id TEXT NOT NULL DEFAULT '', -- The id in the return path of the code's mail.
     bounced BIGINT NOT NULL DEFAULT 0 -- 1 if that mail has bounced.
 );
-CREATE INDEX pickup_codes_by_return_id ON pickup_codes (return_id);
+CREATE INDEX one_time_codes_by_return_id ON one_time_codes (return_id);
 
 -- A browser that may read a mail.
 CREATE TABLE pickup_sessions (
@@ -238,7 +247,7 @@ CREATE TABLE pickup_sessions (
 );
 CREATE INDEX pickup_sessions_by_end ON pickup_sessions (ends);
 
--- An OpenID Connect login that is in progress or finished. The portal stores its sign-in codes here too.
+-- An OpenID Connect login that is in progress or finished.
 CREATE TABLE pickup_logins (
     digest TEXT PRIMARY KEY, -- Of a secret that the browser holds.
     link TEXT NOT NULL,
@@ -300,10 +309,11 @@ CREATE TABLE usage_counts (
     domain TEXT NOT NULL,
     month TEXT NOT NULL,
     sender TEXT NOT NULL,
+    account_closed BIGINT NOT NULL DEFAULT 0, -- When the account was closed; 0 for the domain's current owner.
     shard BIGINT NOT NULL,
     mails BIGINT NOT NULL,
     sms BIGINT NOT NULL,
-    PRIMARY KEY (domain, month, sender, shard)
+    PRIMARY KEY (domain, month, sender, account_closed, shard)
 );
 
 -- The submissions of a domain that has a daily limit.
@@ -325,11 +335,12 @@ CREATE TABLE directories (
 
 CREATE TABLE api_keys (
     id TEXT PRIMARY KEY,
-    hash TEXT NOT NULL UNIQUE, -- Of its secret. That of a key for receiving has a prefix: see api_keys.rs.
+    hash TEXT NOT NULL UNIQUE, -- Of its secret.
     owner TEXT NOT NULL, -- An address or a domain.
     name TEXT NOT NULL,
     created BIGINT NOT NULL,
-    used BIGINT NOT NULL -- When it was last used; 0 for never.
+    used BIGINT NOT NULL, -- When it was last used; 0 for never.
+    purpose TEXT NOT NULL DEFAULT 'send' -- `KeyPurpose::name`.
 );
 CREATE INDEX api_keys_by_owner ON api_keys (owner);
 
@@ -358,7 +369,7 @@ CREATE INDEX api_events_by_domain ON api_events (domain, created);
 CREATE INDEX api_events_by_sender_feed ON api_events (sender, feed_number) WHERE feed_number > 0;
 CREATE INDEX api_events_by_domain_feed ON api_events (domain, feed_number, created);
 
--- Counters. Row 1 has the highest `feed_number`, and row 2 the database's generation: see generation.rs.
+-- At most one row: the highest `feed_number`.
 CREATE TABLE event_feed (
     id BIGINT PRIMARY KEY,
     last_number BIGINT NOT NULL
@@ -401,6 +412,16 @@ CREATE TABLE portal_accounts (
     issuer TEXT NOT NULL,
     UNIQUE (address, issuer)
 );
+
+-- A code with which a user signs in.
+CREATE TABLE portal_codes (
+    digest TEXT PRIMARY KEY, -- Of the code, the address and the browser.
+    address_hash TEXT NOT NULL, -- As in `customers`.
+    ends BIGINT NOT NULL,
+    session_secret BLOB NOT NULL, -- Of the session that the code starts, encrypted.
+    is_redeemed BIGINT NOT NULL -- 1 once it has started that session.
+);
+CREATE INDEX portal_codes_by_address ON portal_codes (address_hash, ends);
 
 -- A sender's browser.
 CREATE TABLE portal_sessions (
@@ -475,7 +496,7 @@ CREATE TABLE mailing_rows (
     mail TEXT,
     reports BIGINT NOT NULL DEFAULT 0, -- How many reports its mail has had.
     told BIGINT NOT NULL DEFAULT 0, -- How many of its obstacles the summaries have reported.
-    held BIGINT NOT NULL DEFAULT 0, -- `Hold`: an unsent invitation is kept back after a stop (1) or a withdrawal (2).
+    brake BIGINT NOT NULL DEFAULT 0, -- `Brake`: whether a stop or a withdrawal keeps its invitation back.
     offered BIGINT, -- Set while its invitation is being offered to the relay.
     downloaded BIGINT NOT NULL DEFAULT 0, -- 1 once it was in a download of the letters for the post.
     handled BIGINT NOT NULL DEFAULT 0, -- 1 once a user has marked its failure as handled.
@@ -528,6 +549,19 @@ CREATE TABLE retention (
     in_force BIGINT NOT NULL, -- 4294967295 stands for an unknown period.
     lowered_to BIGINT,
     lowered_from BIGINT -- When `lowered_to` takes effect.
+);
+
+-- How often something was attempted in a period that all gateways share.
+CREATE TABLE rate_limits (
+    name TEXT PRIMARY KEY,
+    attempts BIGINT NOT NULL,
+    ends BIGINT NOT NULL
+);
+
+-- At most one row: a counter that shows whether the database has gone back in time. See generation.rs.
+CREATE TABLE generation (
+    id BIGINT PRIMARY KEY,
+    number BIGINT NOT NULL
 );
 
 -- At most one row: when a cleanup last completed, or else when the first one began.

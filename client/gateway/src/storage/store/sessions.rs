@@ -33,7 +33,8 @@ impl Store {
             self.database.execute(sqlx::query(sqlx::AssertSqlSafe(format!("DELETE FROM {table}")))).await
         };
         // Whoever has read a code could keep it valid by requesting it again.
-        delete("pickup_codes").await?;
+        delete("one_time_codes").await?;
+        delete("portal_codes").await?;
         delete("pickup_logins").await?;
         Ok(delete("pickup_sessions").await? + delete("portal_sessions").await?)
     }
@@ -41,7 +42,7 @@ impl Store {
     /// Ends all sessions of a link, and voids the codes and logins that could start one. `factor_key` identifies the
     /// code of its second factor. The counts of sent and wrong codes stay.
     pub(crate) async fn end_link_access(&self, link: &str, factor_key: &str) -> Result<()> {
-        let void_codes = sqlx::query("UPDATE pickup_codes SET code = $3 WHERE link IN ($1, $2)");
+        let void_codes = sqlx::query("UPDATE one_time_codes SET code = $3 WHERE purpose IN ($1, $2)");
         self.database.execute(void_codes.bind(link).bind(factor_key).bind(Vec::<u8>::new())).await?;
         // The sessions go last, since only a browser with one can repeat this after a failure.
         for delete in

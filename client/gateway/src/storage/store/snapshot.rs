@@ -1,6 +1,5 @@
 //! Copies all tables from one database into another, of either kind, for backup and restore.
 
-use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
@@ -9,28 +8,26 @@ use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Executor as _, Row as _};
 
-use super::database::{Query, sqlite_address};
-use super::{Database, Result, journal, mails, schema};
-use crate::model::{certificate_file, evidence_file, opening_file, proof_file, sealed_file};
+use super::database::sqlite_address;
+use super::{Database, Result, journal, schema};
 
-/// How many mails' files are listed per page.
-const PAGE_SIZE: i64 = 1000;
 /// SQLite allows a statement 32,766 values, and so a table 160 columns.
 pub(crate) const ROWS_PER_INSERT: usize = 200;
 /// An `INSERT` ends early with the row that takes its values past this size.
 const BYTES_PER_INSERT: usize = 1 << 20;
 
 /// A gateway fills these just by running, so their rows do not prevent a restore.
-const HOUSEKEEPING_TABLES: [&str; 7] =
-    ["cleanups", "event_feed", "file_store", "gateway_domains", "heartbeats", "outages", "retention"];
-
-/// A file that a snapshot refers to.
-pub(crate) struct FileReference {
-    pub(crate) name: String,
-    pub(crate) exchange: String,
-    /// Whether the mail is damaged without it.
-    pub(crate) is_required: bool,
-}
+const HOUSEKEEPING_TABLES: [&str; 9] = [
+    "cleanups",
+    "event_feed",
+    "file_store",
+    "gateway_domains",
+    "generation",
+    "heartbeats",
+    "outages",
+    "rate_limits",
+    "retention",
+];
 
 impl Database {
     /// Writes a consistent snapshot into a new SQLite file with the same schema version. Writers are not blocked.
@@ -80,96 +77,6 @@ impl Database {
             self.execute(sqlx::query(AssertSqlSafe(format!("DELETE FROM {table}")))).await?;
         }
         copy(snapshot, self, snapshot).await
-    }
-
-    /// The files of the next page of exchanges after `after`, ordered by exchange; empty at the end.
-    pub(crate) async fn files_after(&self, after: &str) -> Result<Vec<FileReference>> {
-        const IS_IN_PAGE: &str = "exchange > $1 AND exchange <= $2";
-        let pages = self.tables_of_mails().await?.iter().map(|table| {
-            format!(
-                "SELECT exchange FROM (SELECT exchange FROM {table} WHERE exchange > $1 ORDER BY exchange LIMIT $2) \
-                 AS page"
-            )
-        });
-        let query = &format!("{} ORDER BY exchange LIMIT $2", pages.collect::<Vec<_>>().join(" UNION "));
-        let exchanges: Vec<String> =
-            self.exchanges(sqlx::query(AssertSqlSafe(query.as_str())).bind(after).bind(PAGE_SIZE)).await?;
-        let Some(last) = exchanges.last() else { return Ok(Vec::new()) };
-        let (mails, links, received_proofs) = (
-            format!("SELECT * FROM mails WHERE {IS_IN_PAGE}"),
-            format!("SELECT exchange FROM deliveries WHERE {IS_IN_PAGE} AND recipient <> $3"),
-            format!("SELECT exchange FROM received_mails WHERE {IS_IN_PAGE} AND decided IS NOT NULL"),
-        );
-        let mails = self.fetch_all(sqlx::query(AssertSqlSafe(mails.as_str())).bind(after).bind(last)).await?;
-        let mails = mails.iter().map(mails::read_without_subject).collect::<Result<Vec<_>>>()?;
-        let mails: HashMap<_, _> = mails.iter().map(|mail| (&mail.exchange, mail)).collect();
-        let links: HashSet<String> = self
-            .exchanges(
-                sqlx::query(AssertSqlSafe(links.as_str()))
-                    .bind(after)
-                    .bind(last)
-                    .bind(super::erasures::NOBODY),
-            )
-            .await?;
-        let received_proofs: HashSet<String> = match self.has_registers().await? {
-            true => {
-                self.exchanges(sqlx::query(AssertSqlSafe(received_proofs.as_str())).bind(after).bind(last))
-                    .await?
-            }
-            false => HashSet::new(),
-        };
-        let mut files = Vec::new();
-        for exchange in &exchanges {
-            let mut add = |name, is_required| {
-                files.push(FileReference { name, exchange: exchange.clone(), is_required })
-            };
-            let mail = mails.get(exchange);
-            let sender_keeps_content = mail.is_some_and(|mail| !mail.is_archived);
-            if sender_keeps_content || links.contains(exchange) {
-                add(sealed_file(exchange), true);
-            }
-            if sender_keeps_content {
-                add(opening_file(exchange), false);
-            }
-            if mail.is_none_or(|mail| mail.stage.is_end()) {
-                add(proof_file(exchange), mail.is_some() || received_proofs.contains(exchange));
-                add(certificate_file(exchange), false);
-                add(evidence_file(exchange), false);
-            }
-        }
-        Ok(files)
-    }
-
-    async fn exchanges<C: FromIterator<String>>(&self, query: Query<'_>) -> Result<C> {
-        self.fetch_all(query).await?.iter().map(|row| row.try_get::<String, _>("exchange")).collect()
-    }
-
-    /// Whether a file that a snapshot requires is required here too: its mail may have been archived or removed since.
-    pub(crate) async fn still_needs(&self, file: &FileReference) -> Result<bool> {
-        let mail = sqlx::query("SELECT * FROM mails WHERE exchange = $1").bind(&file.exchange);
-        let mail = self.fetch_optional(mail).await?.as_ref().map(mails::read_without_subject).transpose()?;
-        if file.name == proof_file(&file.exchange) {
-            return Ok(mail.is_some() || self.has_received_proof(&file.exchange).await?);
-        }
-        Ok(mail.is_some_and(|mail| !mail.is_archived) || self.has_link(&file.exchange).await?)
-    }
-
-    /// The tables whose rows have files, named after their `exchange`.
-    pub(super) async fn tables_of_mails(&self) -> Result<&'static [&'static str]> {
-        Ok(match self.has_registers().await? {
-            true => &["mails", "deliveries", "received_mails"],
-            false => &["mails", "deliveries"],
-        })
-    }
-
-    async fn has_link(&self, exchange: &str) -> Result<bool> {
-        let query = sqlx::query("SELECT 1 FROM deliveries WHERE exchange = $1 AND recipient <> $2");
-        Ok(self.fetch_optional(query.bind(exchange).bind(super::erasures::NOBODY)).await?.is_some())
-    }
-
-    async fn has_received_proof(&self, exchange: &str) -> Result<bool> {
-        let query = sqlx::query("SELECT 1 FROM received_mails WHERE exchange = $1 AND decided IS NOT NULL");
-        Ok(self.has_registers().await? && self.fetch_optional(query.bind(exchange)).await?.is_some())
     }
 
     /// Checkpoints and closes a snapshot, so that its main file is complete without the write-ahead log.

@@ -10,8 +10,7 @@ use super::closed_accounts::Tenure;
 use super::{Result, Store};
 use crate::model::{AddressOrDomain, domain};
 
-/// The counts of a closed account have this times the time of its closing added to their shard.
-pub(super) const SHARDS: u8 = 8;
+const SHARDS: u8 = 8;
 
 /// What one sender used in one month.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -40,7 +39,7 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn usage(&self, owner: Option<&AddressOrDomain>, month: Option<&str>) -> Result<Vec<Usage>> {
-        self.usage_below(i64::MAX, owner, month).await
+        self.sum_usage("true", owner, month).await
     }
 
     /// Like `usage`, without that of the domain's former owners.
@@ -49,13 +48,13 @@ impl Store {
         owner: &AddressOrDomain,
         month: Option<&str>,
     ) -> Result<Vec<Usage>> {
-        self.usage_below(SHARDS.into(), Some(owner), month).await
+        self.sum_usage("account_closed = 0", Some(owner), month).await
     }
 
-    /// Sums the counters in the shards below `shard_limit`. Those of closed accounts are at [`SHARDS`] and above.
-    async fn usage_below(
+    /// Sums the counters that meet an SQL condition.
+    async fn sum_usage(
         &self,
-        shard_limit: i64,
+        condition: &str,
         owner: Option<&AddressOrDomain>,
         month: Option<&str>,
     ) -> Result<Vec<Usage>> {
@@ -68,7 +67,7 @@ impl Store {
         let query = format!(
             "SELECT month, domain, sender, CAST(SUM(mails) AS BIGINT) AS mails, CAST(SUM(sms) AS BIGINT) AS sms \
              FROM usage_counts WHERE {by_domain} AND (sender = $2 OR $2 = '') AND (month = $3 OR $3 = '') \
-             AND shard < {shard_limit} GROUP BY month, domain, sender ORDER BY month DESC, domain, sender"
+             AND {condition} GROUP BY month, domain, sender ORDER BY month DESC, domain, sender"
         );
         let query = sqlx::query(AssertSqlSafe(query.as_str()))
             .bind(domain)
@@ -111,7 +110,7 @@ pub(super) async fn increment(
 ) -> Result<()> {
     let month: String = at.to_string().chars().take(7).collect();
     let upsert = "INSERT INTO usage_counts (domain, month, sender, shard, mails, sms) VALUES ($1, $2, $3, $4, $5, $6) \
-                  ON CONFLICT (domain, month, sender, shard) \
+                  ON CONFLICT (domain, month, sender, account_closed, shard) \
                   DO UPDATE SET mails = usage_counts.mails + $5, sms = usage_counts.sms + $6";
     let upsert =
         sqlx::query(upsert).bind(domain(sender)).bind(month).bind(sender.as_str().to_ascii_lowercase());
@@ -126,13 +125,12 @@ pub(super) async fn increment(
 
 /// Statements that remove the addresses that match an SQL condition from the counts. The totals stay the same.
 pub(super) fn anonymize(senders: &str, ownership_period: Tenure) -> [String; 2] {
-    // A closed account's shards are offset by `SHARDS` times the time of its closing.
     let closed_millis = ownership_period.closed.map_or(0, super::millis);
-    let rows = format!("FROM usage_counts WHERE {senders} AND shard / {SHARDS} = {closed_millis}");
+    let rows = format!("FROM usage_counts WHERE {senders} AND account_closed = {closed_millis}");
     let add = format!(
-        "INSERT INTO usage_counts (domain, month, sender, shard, mails, sms) \
-         SELECT domain, month, '', shard, SUM(mails), SUM(sms) {rows} GROUP BY domain, month, shard \
-         ON CONFLICT (domain, month, sender, shard) \
+        "INSERT INTO usage_counts (domain, month, sender, account_closed, shard, mails, sms) \
+         SELECT domain, month, '', {closed_millis}, shard, SUM(mails), SUM(sms) {rows} GROUP BY domain, month, shard \
+         ON CONFLICT (domain, month, sender, account_closed, shard) \
          DO UPDATE SET mails = usage_counts.mails + excluded.mails, sms = usage_counts.sms + excluded.sms"
     );
     [add, format!("DELETE {rows}")]

@@ -166,13 +166,13 @@ impl WebhookStore {
         let purpose = KeyPurpose::of_events(&[event_kind.to_owned()]);
         let query = format!(
             "SELECT {} FROM api_webhooks WHERE lower(owner) IN ($1, $2) AND disabled = 0 \
-             AND EXISTS (SELECT 1 FROM api_keys WHERE api_keys.owner = api_webhooks.owner AND {})",
-            columns!(api_webhooks),
-            super::api_keys::has_purpose_sql(purpose)
+             AND EXISTS (SELECT 1 FROM api_keys WHERE api_keys.owner = api_webhooks.owner AND purpose = $3)",
+            columns!(api_webhooks)
         );
         let query = sqlx::query(AssertSqlSafe(query.as_str()))
             .bind(customer.as_str().to_ascii_lowercase())
-            .bind(domain(customer));
+            .bind(domain(customer))
+            .bind(purpose.name());
         let rows = self.database.fetch_all(query).await?;
         let endpoints = rows.iter().map(Endpoint::from_row).collect::<sqlx::Result<Vec<_>>>()?;
         let is_subscribed = |endpoint: &Endpoint| {

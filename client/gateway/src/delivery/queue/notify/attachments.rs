@@ -6,6 +6,7 @@ use super::notification::Notification;
 use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{Mail, Stage};
 
 /// The bytes reserved for a notification's text, HTML and logo.
@@ -22,8 +23,8 @@ pub(super) async fn attach_certificate(
     omit_content: bool,
 ) -> anyhow::Result<()> {
     let is_accepted = mail.stage == Stage::Accepted;
-    let sealed =
-        if is_accepted { gateway.store.files().read_usable(&mail.sealed_file()).await? } else { None };
+    let files = gateway.store.mail_files(&mail.exchange, Reader::Sender).await?;
+    let sealed = if is_accepted { files.read_usable(MailFile::Sealed).await? } else { None };
     let is_too_large_to_embed = sealed.as_ref().is_some_and(|sealed| !evidence::can_embed(sealed));
     let usual_text_id = super::final_text_ids(mail.stage).2;
     let (full_text_id, reduced_text_id) = match (is_accepted, &sealed) {
@@ -34,7 +35,7 @@ pub(super) async fn attach_certificate(
     };
     // Base64 turns 57 bytes into a line of 78.
     let fits = |size: u64| size / 57 * 78 + TEXT_RESERVE_BYTES <= gateway.config.receipts.max_bytes as u64;
-    let full = if omit_content { None } else { evidence::certificate(gateway, mail).await? };
+    let full = if omit_content { None } else { evidence::certificate(gateway, mail, Reader::Sender).await? };
     let full = full.filter(|certificate| certificate.pdf.size().is_ok_and(fits));
     let discloses_letter = full.as_ref().is_some_and(|certificate| certificate.discloses_letter);
     if let Some(certificate) = full {
@@ -76,8 +77,8 @@ pub(super) async fn attach_opening(
     omit_content: bool,
 ) -> anyhow::Result<bool> {
     let max_bytes = gateway.config.max_smtp_bytes().saturating_add(MAX_ATTACHED_BYTES - MAX_BYTES);
-    let opening =
-        if omit_content { None } else { gateway.store.files().read_intact(&mail.opening_file()).await? };
+    let files = gateway.store.mail_files(&mail.exchange, Reader::Sender).await?;
+    let opening = if omit_content { None } else { files.read_intact(MailFile::Opening).await? };
     let Some(opening) = opening.filter(|file| file.size().is_ok_and(|size| size <= max_bytes)) else {
         return Ok(false);
     };

@@ -17,6 +17,7 @@ use fairpost::Span;
 
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{evidence, mailing};
+use crate::model::custody::Reader;
 use crate::model::{Mail, Stage, Task, TaskOutcome};
 use crate::services::smtp;
 use attachments::{attach_certificate, attach_opening};
@@ -63,7 +64,7 @@ pub(super) async fn send_late_certificate(gateway: &Gateway, mail: Mail) -> anyh
 struct ProofUnavailable;
 
 async fn require_proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
-    Ok(evidence::proof(gateway, mail).await?.map(drop).ok_or(ProofUnavailable)?)
+    Ok(evidence::proof(gateway, mail, Reader::Gateway).await?.map(drop).ok_or(ProofUnavailable)?)
 }
 
 /// Stores a mail's certificates, or reissues them if its outages may have changed since the verdict.
@@ -108,7 +109,7 @@ async fn send<'n, F: Future<Output = anyhow::Result<Notification<'n>>>>(
     mail: &Mail,
     compose: impl Fn(bool) -> F,
 ) -> anyhow::Result<TaskOutcome> {
-    if mail.options.is_silent {
+    if mail.is_silent() {
         return Ok(TaskOutcome::Done);
     }
     send_via(&gateway.relay, compose).await
@@ -157,8 +158,11 @@ async fn first_notification<'n>(
     let certificate = if omit_content {
         Ok(None)
     } else {
-        evidence::with_seal_timeout(gateway, Box::pin(evidence::posting_certificate(gateway, mail, true)))
-            .await
+        evidence::with_seal_timeout(
+            gateway,
+            Box::pin(evidence::posting_certificate(gateway, mail, Reader::Sender, true)),
+        )
+        .await
     };
     let certificate = certificate.unwrap_or_else(|error| {
         tracing::warn!(mail = mail.id, "cannot create the PDF certificate of posting yet: {error:#}");
@@ -167,7 +171,8 @@ async fn first_notification<'n>(
     let has_opening = certificate.as_ref().is_some_and(|certificate| certificate.has_opening);
     match certificate {
         Some(certificate) => {
-            notification.attach_certificate("notify-posting", "posting.pdf", certificate.pdf.into())
+            let name = certificate.file_name(mail, "posting.pdf");
+            notification.attach_certificate("notify-posting", &name, certificate.pdf.into())
         }
         None if is_posting_proof_expected => {
             store
@@ -203,11 +208,12 @@ pub(super) async fn send_late_posting_certificate(
     gateway: &Gateway,
     mail: Mail,
 ) -> anyhow::Result<TaskOutcome> {
-    if mail.options.is_silent {
+    if mail.is_silent() {
         return Ok(TaskOutcome::Done);
     }
     let is_proof_pending = gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?;
-    let Some(certificate) = evidence::posting_certificate(gateway, &mail, false).await? else {
+    let Some(certificate) = evidence::posting_certificate(gateway, &mail, Reader::Sender, false).await?
+    else {
         return Ok(if is_proof_pending {
             TaskOutcome::Again(fairpost::now().plus(POSTING_POLL_INTERVAL))
         } else {
@@ -231,8 +237,9 @@ async fn final_notification<'n>(
     let mut notification = Notification::new(gateway, mail, stage.name(), subject_id);
     notification.add_outcome(body_id).await?;
     if stage == Stage::Undeliverable {
-        notification.quote_server_reply(&mail.detail);
-        notification.add_paragraph(reports::advice_text_id(&mail.detail));
+        let reason = mail.bounce.as_deref().unwrap_or_default();
+        notification.quote_server_reply(reason);
+        notification.add_paragraph(reports::advice_text_id(reason));
     }
     if matches!(stage, Stage::Expired | Stage::Withdrawn) {
         reports::explain_missing_answer(gateway, mail, &mut notification).await?;

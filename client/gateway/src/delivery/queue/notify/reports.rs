@@ -8,6 +8,7 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::NEVER_SENT_REASON;
 use crate::delivery::queue::poll_mail_outcome::is_decided_or_undecidable;
 use crate::delivery::{evidence, mailing};
+use crate::model::custody::{MailFile, Reader};
 use crate::model::{
     DeliveryReport, Mail, Obstacle, Outage, OutageKind, Stage, Task, TaskOutcome, TimelineEntry,
     TimelineEventKind,
@@ -21,7 +22,8 @@ const FINAL_STAGE_WAIT: Span = Span::from_seconds(5);
 
 /// Whether the mail's first certificate is being written.
 async fn is_finalizing(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
-    Ok(!mail.stage.is_end() && gateway.store.files().exists(&mail.proof_file()).await?)
+    Ok(!mail.stage.is_end()
+        && gateway.store.mail_files(&mail.exchange, Reader::Gateway).await?.exists(MailFile::Proof).await?)
 }
 
 /// Brings the certificates of a mail that has ended up to date, and tells its sender of outages that are new to her.
@@ -100,7 +102,7 @@ pub(in crate::delivery::queue) async fn send_report(
         gateway.store.make_due_now(&Task::reissue(&mail.id)).await?;
         is_reissued = false;
     }
-    if mail.options.is_silent && !mailing::defer_report(gateway, &mail, &report).await? {
+    if mail.is_silent() && !mailing::defer_report(gateway, &mail, &report).await? {
         return Ok(TaskOutcome::Done);
     }
     let subject_id = match report {
@@ -233,7 +235,7 @@ pub(super) async fn explain_missing_answer(
     }
     let mut reports = gateway.store.reports(&mail.id).await?;
     reports.dedup_by(|one, other| one.recurs() && one.kind() == other.kind());
-    reports.extend(mail.has_bounced().then(|| DeliveryReport::FailedLate(mail.detail.clone())));
+    reports.extend(mail.bounce.clone().map(DeliveryReport::FailedLate));
     let has_reached_recipient_server =
         reports.iter().any(|report| matches!(report, DeliveryReport::Accepted { is_recipients: true, .. }));
     for report in &reports {

@@ -34,6 +34,10 @@ impl QueueGateway {
 
     /// Requests a code, accepts, and returns the last page.
     pub(super) async fn accept(&mut self, mail: &Mail) -> String {
+        Box::pin(self.accept_with_passphrase(mail, "harbour")).await
+    }
+
+    pub(super) async fn accept_with_passphrase(&mut self, mail: &Mail, passphrase: &str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let page = format!("http://{}/m/{}", listener.local_addr().unwrap(), self.delivery(mail).await.link);
         tokio::spawn(crate::frontends::pickup_pages::serve(self.gateway.clone(), listener));
@@ -46,7 +50,7 @@ impl QueueGateway {
         let text = self.mails_for("ben@").pop().unwrap().text;
         let code =
             text.split_whitespace().find(|word| word.len() == 6 && word.parse::<u32>().is_ok()).unwrap();
-        let form = [("code", code), ("factor", "harbour")];
+        let form = [("code", code), ("factor", passphrase)];
         let mut response = browser.post(format!("{page}/accept")).form(&form).send().await.unwrap();
         if let Some(cookie) = response.headers().get("set-cookie").cloned() {
             response = browser.get(format!("{page}/mail")).header("cookie", cookie).send().await.unwrap();

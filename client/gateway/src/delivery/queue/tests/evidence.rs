@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::{cleanup, lease_with_mails, perform, run_task};
+use crate::model::custody::Reader;
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{Provider, stored_file, submit, write_seal};
@@ -101,7 +102,8 @@ async fn first_and_last_notification_prove_the_letter() {
     let mail = queue.submit("", "").await;
     queue.run_due().await;
     let [first] = &queue.mails_for("anna@")[..] else { panic!("one notification") };
-    assert_eq!((first.subject.as_str(), first.files[0].0.as_str()), ("Sent: =1+1;@SUM(A1)", "posting.pdf"));
+    assert_eq!(first.subject, "Sent: =1+1;@SUM(A1)");
+    assert_eq!(first.files[0].0, "discloses-letter_posting.pdf");
     let embedded = contents(&first.files[0].1);
     assert_eq!(queue.proven_content(&embedded.proof, &embedded.opening.unwrap()), MAIL);
 
@@ -111,7 +113,8 @@ async fn first_and_last_notification_prove_the_letter() {
     assert_eq!(name, "discloses-letter_certificate.pdf");
     assert_eq!(queue.proven_content(&embedded.posting.unwrap(), &embedded.opening.unwrap()), MAIL);
     let (decided_mail, mut copy) = (queue.reload(&mail).await, Vec::new());
-    let recipients_pdf = evidence::recipient_certificate(&queue.gateway, &decided_mail).await;
+    let recipients_pdf =
+        evidence::recipient_certificate(&queue.gateway, &decided_mail, Reader::Recipient).await;
     recipients_pdf.unwrap().unwrap().read_to_end(&mut copy).unwrap();
     let copy = contents(&copy);
     assert!(copy.posting.is_some() && copy.opening.is_none() && copy.sealed.is_none());
@@ -189,7 +192,9 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     assert_eq!(cleanup::remove_old(&queue.gateway, days_later(200)).await.unwrap(), 0);
     assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [OPENING_FILE]);
     assert!(stored_file(&queue.gateway, &mail.certificate_file()).await.is_none());
-    let unsealed = evidence::certificate_without_content(&queue.gateway, &queue.reload(&mail).await).await;
+    let unsealed =
+        evidence::certificate_without_content(&queue.gateway, &queue.reload(&mail).await, Reader::Sender)
+            .await;
     assert!(unsealed.err().unwrap().is::<evidence::SealUnavailable>(), "this must not delay archiving");
 
     tsa.set_down(false);
@@ -299,7 +304,7 @@ async fn evidence_outlasts_content_and_is_exported() {
     );
 
     assert_eq!(cleanup::remove_old(gateway, days_later(100)).await.unwrap(), 1);
-    for file in mail.content_files() {
+    for file in [mail.sealed_file(), mail.certificate_file(), mail.opening_file()] {
         assert!(stored_file(gateway, &file).await.is_none(), "{file}");
     }
     assert!(gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().is_none());
@@ -348,7 +353,9 @@ async fn evidence_outlives_its_cluster() {
         (config.clusters[0].name, config.clusters[0].trust) = (name.to_owned(), new.trust_file());
         let gateway = Gateway::open(config.clone()).await.unwrap();
 
-        assert!(evidence::posting_certificate(&gateway, &mail, false).await.unwrap().is_some());
+        assert!(
+            evidence::posting_certificate(&gateway, &mail, Reader::Sender, false).await.unwrap().is_some()
+        );
         assert_eq!(cleanup::remove_old(&gateway, days_later(100)).await.unwrap(), 1);
         let embedded = contents(&stored_file(&gateway, &mail.evidence_file()).await.unwrap());
         assert!(embedded.posting.is_some());

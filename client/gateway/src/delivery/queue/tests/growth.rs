@@ -18,9 +18,9 @@ impl QueueGateway {
         self.sql(&format!(
             "WITH added AS (INSERT INTO mails (id, fingerprint, sender, domain, recipient, plain_subject, \
                  encrypted_subject, message_id, language, cluster, exchange, protocol, created, expires, stage, \
-                 decided, detail, archived, held_until, opening_expires) \
+                 decided, archived, kept_until, opening_expires) \
              SELECT key, key, sender, domain, recipient, '', encrypted_subject, '', 'en', cluster, key || key, \
-                 protocol, at, at + {day}, 'accepted', at, '', sign(n % 10), (1 - sign(n % 10)) * 2 * {now}, 0 \
+                 protocol, at, at + {day}, 'accepted', at, sign(n % 10), (1 - sign(n % 10)) * 2 * {now}, 0 \
              FROM (SELECT n, md5('{count} ' || n) AS key, {now} - (100 + n % 900)::bigint * {day} AS at \
                  FROM generate_series(1, {count}) n) numbers, (SELECT * FROM mails LIMIT 1) original RETURNING *), \
              sizes AS (INSERT INTO mail_sizes (exchange, domain, bytes, created) \
@@ -71,7 +71,10 @@ async fn periodic_work_on_postgresql_ignores_the_archive() {
             ("alerts", queue.cost(async { monitor::update_alert_gauges(gateway).await.unwrap() }).await),
             ("open mails", queue.cost(async { monitor::count_open(database).await.unwrap() }).await),
             ("newest mails", queue.cost(async { database.newest_mails(None, 0).await.unwrap() }).await),
-            ("page of files", queue.cost(async { database.files_after("").await.unwrap() }).await),
+            (
+                "page of files",
+                queue.cost(async { database.next_files(&mut String::new()).await.unwrap() }).await,
+            ),
         ];
         let (id, later) = (&mail.id, now().millis() * 2);
         queue

@@ -2,10 +2,14 @@
 
 use std::fs;
 
+use fairpost::Address;
+
 use super::evidence::{contents, days_later};
 use super::fixture::QueueGateway;
 use crate::delivery::evidence;
 use crate::delivery::queue::{cleanup, perform};
+use crate::model::AddressOrDomain;
+use crate::model::custody::Reader;
 use crate::model::{Mail, Stage, Task};
 use crate::testing::stored_file;
 
@@ -30,7 +34,10 @@ async fn lost_proofs_and_certificates_come_back() {
         let mut found = Vec::new();
         queue.gateway.store.find_unreadable_files(&mut found).await.unwrap();
         assert_eq!(found[0], mail.proof_file());
-        evidence::certificate(&queue.gateway, &queue.reload(&mail).await).await.unwrap().unwrap();
+        evidence::certificate(&queue.gateway, &queue.reload(&mail).await, Reader::Sender)
+            .await
+            .unwrap()
+            .unwrap();
         assert!(
             contents(&stored_file(&queue.gateway, &mail.certificate_file()).await.unwrap()).sealed.is_some()
         );
@@ -88,14 +95,17 @@ async fn files_without_rows_are_kept_and_attributed() {
     assert!(store.orphans().await.unwrap().is_empty());
     store.count_mail_size(&mail.exchange, "example.org", 1).await.unwrap();
     queue.sql(&format!("DELETE FROM deliveries; DELETE FROM mails WHERE id = '{}'", mail.id)).await;
-    cleanup::remove_old(&queue.gateway, days_later(400)).await.unwrap();
+    cleanup::remove_old(&queue.gateway, days_later(80)).await.unwrap();
     assert_eq!(store.orphans().await.unwrap()[0].to_string(), "anna@example.org -> ben@example.net");
-    assert!(store.orphaned_files_of(&mail.recipient, |_| true).await.unwrap().is_empty());
+    let orphans_of = async |party: &Address| {
+        store.orphans_of(&AddressOrDomain::Address(party.clone()), |_| true).await.unwrap()
+    };
+    assert!(orphans_of(&mail.recipient).await.is_empty());
     // Each kind of file is enough to identify the sender.
     for remaining in (1..=5).rev() {
-        let files = store.orphaned_files_of(&mail.sender, |_| true).await.unwrap();
+        let files = orphans_of(&mail.sender).await.remove(0).files;
         assert_eq!(files.len(), remaining);
-        store.files().remove(&files[remaining - 1]).await.unwrap();
+        store.files().remove(&files[0]).await.unwrap();
     }
 }
 

@@ -40,7 +40,7 @@ async fn check_notifications(mut queue: QueueGateway, restored_database: Option<
     assert_eq!(of_ended.files[0].0, "discloses-letter_certificate.pdf");
 
     // A second restore forgets what the database knows of them.
-    queue.sql("DELETE FROM pickup_codes").await;
+    queue.sql("DELETE FROM rate_limits").await;
     Box::pin(backup::after_restore(&config, None)).await.unwrap();
     Box::pin(run_cleanup(&queue.gateway)).await.unwrap();
     assert!(queue.mails_for("").is_empty());

@@ -9,6 +9,7 @@ use crate::config::Config;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup;
+use crate::model::custody::Reader;
 use crate::model::{Mail, Task, TimelineEventKind};
 use crate::testing::stored_file;
 
@@ -34,7 +35,7 @@ async fn has_letter_on(gateway: &Gateway, mail: &Mail, day: u64) -> bool {
     let has_opening = stored_file(gateway, &mail.opening_file()).await.is_some();
     let stored_pdf = stored_file(gateway, &mail.certificate_file()).await;
     let (mut certificate, mut pdf) =
-        (evidence::certificate(gateway, &mail).await.unwrap().unwrap(), Vec::new());
+        (evidence::certificate(gateway, &mail, Reader::Sender).await.unwrap().unwrap(), Vec::new());
     certificate.pdf.read_to_end(&mut pdf).unwrap();
     let is_in_stored_pdf = stored_pdf.is_some_and(|pdf| contents(&pdf).opening.is_some());
     assert_eq!(
@@ -111,7 +112,7 @@ async fn an_older_certificate_gains_its_letter_and_is_never_deleted_for_it() {
     let (gateway, name) = (&queue.gateway, mail.certificate_file());
     let without_letter = stored_file(gateway, &mail.evidence_file()).await.unwrap();
     gateway.store.files().put(&name, without_letter.clone()).await.unwrap();
-    assert!(evidence::certificate(gateway, &mail).await.unwrap().unwrap().discloses_letter);
+    assert!(evidence::certificate(gateway, &mail, Reader::Sender).await.unwrap().unwrap().discloses_letter);
 
     gateway.store.files().put(&name, without_letter.clone()).await.unwrap();
     assert!(!has_letter_on(gateway, &mail, 8).await);

@@ -20,7 +20,7 @@ use crate::testing::{Provider, postgres, send};
 
 const NEXT_MIGRATION: &str = "ALTER TABLE mails ADD COLUMN paper BIGINT NOT NULL DEFAULT 0; \
     ALTER TABLE deliveries ADD COLUMN paper TEXT; ALTER TABLE timeline ADD COLUMN paper TEXT; \
-    ALTER TABLE customers ADD COLUMN paper TEXT; ALTER TABLE pickup_codes ADD COLUMN paper TEXT; \
+    ALTER TABLE customers ADD COLUMN paper TEXT; ALTER TABLE one_time_codes ADD COLUMN paper TEXT; \
     ALTER TABLE tasks ADD COLUMN paper TEXT; INSERT INTO tasks (name, due, tries) VALUES ('print:1', 0, 0)";
 
 impl QueueGateway {

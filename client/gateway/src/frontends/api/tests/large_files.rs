@@ -12,7 +12,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::features::mail;
 use super::{ApiGateway, ApiResponse};
 use crate::delivery::certify_mail::max_attachment_bytes;
-use crate::model::{Stage, sealed_file};
+use crate::model::Stage;
+use crate::model::custody::MailFile;
 use crate::storage::files::SpooledBuffer;
 use crate::testing::stored_file;
 
@@ -100,7 +101,9 @@ async fn check_quota(database: &str) {
     assert_eq!(api.post("/v1/mails", &mail(json!({}))).await.status, 201);
     assert_eq!(store.stored_bytes("example.com").await.unwrap(), 0);
 
-    store.archive(&store.expect_mail(&first).await, false).await.unwrap();
+    store.set_stage(crate::model::Task::Follow { mail: first.clone() }, crate::model::Stage::Expired).await;
+    store.execute_sql("DELETE FROM tasks").await;
+    store.archive(&store.expect_mail(&first).await.exchange).await;
     assert_eq!(store.stored_bytes("example.org").await.unwrap(), 0);
     let (one, other) = tokio::join!(upload(&api, "3", json!({}), &file), upload(&api, "4", json!({}), &file));
     assert!(
@@ -139,7 +142,7 @@ async fn broken_submissions_leave_nothing() {
     let recorded = api.add_mail("anna@example.org", Stage::Sent, 0).await;
     for exchange in ["killed", &recorded.exchange] {
         store.count_mail_size(exchange, "example.org", 7).await.unwrap();
-        store.files().put(&sealed_file(exchange), vec![0]).await.unwrap();
+        store.files().put(&MailFile::Sealed.name(exchange), vec![0]).await.unwrap();
     }
     for (hours, bytes) in [(1, 14), (7, 7)] {
         store

@@ -27,6 +27,7 @@ mod slow_services;
 mod spreadsheets;
 mod submit;
 mod support;
+mod two_owners;
 mod webhooks;
 
 use fixture::{ApiGateway, ApiResponse};

@@ -77,8 +77,7 @@ async fn a_batch_sends_nothing_after_its_first_failure() {
     let stopped = send_batch(&api, "a", 7).await;
     assert_eq!(stopped.status / 100, 5);
     assert_eq!(values(&api, "/v1/mails", "mails", "to").await.len(), 2);
-    // The failed mail keeps its files, since its transaction may have been committed.
-    assert_eq!(count_files(&api.gateway.config.data.join("files/sealed")), 3);
+    assert_eq!(count_files(&api.gateway.config.data.join("files/sealed")), 2);
     api.gateway.store.execute_sql("DROP TRIGGER fault").await;
     let all = ids(&send_batch(&api, "a", 7).await);
     assert_eq!(stopped.json()["mails"], json!(all[..2]));

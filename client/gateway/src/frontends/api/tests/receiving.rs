@@ -14,6 +14,7 @@ use crate::delivery::answer::sign_receipt_or_refusal::{Credentials, submit_answe
 use crate::delivery::queue::cleanup::run_cleanup;
 use crate::delivery::received::enter_sent_mail;
 use crate::frontends::api::{keys, openapi, routes};
+use crate::model::custody::MailFile;
 use crate::model::{KeyPurpose, Mail, ReceivedMail, Stage, TimelineEventKind};
 use crate::testing::{address, postgres, stored_file};
 
@@ -182,8 +183,11 @@ async fn a_second_factor_holds_against_keys_and_exports() {
     assert_eq!(firms.get(&format!("/{id}/certificate")).await.problem(), problem(403, "needs_recipient"));
     assert_eq!(firms.export(true).await[id].keys().collect::<Vec<_>>(), ["mail.json"]);
 
-    // The second factor is stored on the sender's side, so the link must not outlive that.
+    // The letter outlives its sender, and so does its second factor.
     gateway.store.erase(&mail.sender).await.unwrap();
+    assert_eq!(firms.get(&format!("/{id}/letter")).await.problem(), problem(403, "needs_recipient"));
+    assert!(gateway.store.inherited_options(id).await.unwrap().factor.is_some());
+    firms.clean_up_after(200).await;
     assert_eq!(gateway.store.delivery_by_exchange(id).await.unwrap(), None);
     assert_eq!(firms.stored_files(id).await, ["evidence", "proofs"]);
 }
@@ -286,16 +290,8 @@ async fn a_key_reaches_only_its_owners_mail_and_serves_one_purpose() {
             firms.call_with(wrong_key, route.method, &route.path.replace(['{', '}'], ""), "").await;
         assert_eq!(response.status != 401, is_for_both, "{}", route.path);
     }
-    // Gateways of 0.8.0 look a key up by its plain hash.
-    let plain_hash = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(&firms.receiving_key));
-    let store = &firms.api.gateway.store;
-    store.execute_sql(&format!("DELETE FROM api_keys WHERE hash = '{plain_hash}'")).await;
-    assert_eq!(
-        keys::find(store.database(), &firms.receiving_key).await.unwrap().unwrap().purpose,
-        KeyPurpose::Receive
-    );
 
-    store.close_account("example.com").await.unwrap();
+    firms.api.gateway.store.close_account("example.com").await.unwrap();
     assert_eq!(firms.get("").await.status, 401);
     expect_hidden(&firms.create_receiving_key("example.com").await).await;
 }
@@ -378,7 +374,7 @@ async fn only_a_receiving_keys_webhook_gets_received_mail() {
     }
     assert_eq!(firms.api.get("/v1/events?after=0").await.json()["events"], json!([]));
     // The sending key does not keep the other webhook alive.
-    firms.api.gateway.store.execute_sql("DELETE FROM api_keys WHERE hash LIKE 'receive:%'").await;
+    firms.api.gateway.store.execute_sql("DELETE FROM api_keys WHERE purpose = 'receive'").await;
     firms.arrive().await;
     firms.run_tasks().await;
     assert!(old_receiver.is_quiet().await && receiver.is_quiet().await);
@@ -416,7 +412,7 @@ async fn a_restore_hides_no_mail_from_a_program() {
     let statements = "UPDATE deliveries SET identity = NULL, verdict = NULL, token = NULL; DELETE FROM timeline; \
                       DELETE FROM tasks WHERE name LIKE 'accepted:%'; UPDATE tasks SET due = due + 3600000";
     gateway.store.execute_sql(&format!("{}{}{statements}", lose("deliveries"), lose("received_mails"))).await;
-    gateway.store.files().remove(&crate::model::sealed_file(&without_file)).await.unwrap();
+    gateway.store.files().remove(&MailFile::Sealed.name(&without_file)).await.unwrap();
     Box::pin(backup::after_restore(&gateway.config, None)).await.unwrap();
     Box::pin(run_cleanup(gateway)).await.unwrap();
     firms.run_tasks().await;
@@ -431,8 +427,6 @@ async fn a_restore_hides_no_mail_from_a_program() {
     assert_eq!(firms.listed_ids().await.len(), 3);
     for id in [&with_file, &without_file] {
         firms.answer(id, "accept").await;
-        assert!(
-            firms.can_read(id).await && stored_file(gateway, &crate::model::sealed_file(id)).await.is_some()
-        );
+        assert!(firms.can_read(id).await && stored_file(gateway, &MailFile::Sealed.name(id)).await.is_some());
     }
 }

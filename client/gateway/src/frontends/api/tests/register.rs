@@ -6,6 +6,7 @@ use super::firms::{ANNA, BEA, Firms, TEXT};
 use crate::admin::backup;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
+use crate::model::custody::MailFile;
 use crate::model::retention::{Setting, days};
 use crate::testing::{address, stored_file};
 
@@ -47,7 +48,7 @@ async fn received_evidence_outlasts_the_content_and_is_exported() {
     Box::pin(backup::restore(&config, &directory)).await.unwrap();
     let restored = Gateway::open_existing(config).await.unwrap();
     assert!(restored.store.received(&inbound).await.unwrap().is_some());
-    assert!(stored_file(&restored, &crate::model::evidence_file(&inbound)).await.is_some());
+    assert!(stored_file(&restored, &MailFile::Evidence.name(&inbound)).await.is_some());
 
     firms.clean_up_after(3700).await;
     assert_eq!(firms.listed_ids().await, [""; 0]);
@@ -113,7 +114,7 @@ async fn the_cleanup_enters_the_mails_of_earlier_releases() {
     let to_stranger = firms.submit("ben@example.net", serde_json::json!({})).await;
     // Those stored only the certificate that the recipient had downloaded.
     firms.certificate(&inbound).await;
-    for name in [crate::model::proof_file(&inbound), crate::model::evidence_file(&inbound)] {
+    for name in [MailFile::Proof.name(&inbound), MailFile::Evidence.name(&inbound)] {
         store.files().remove(&name).await.unwrap();
     }
     store.execute_sql("DELETE FROM received_mails; UPDATE deliveries SET cluster = 'gone'").await;

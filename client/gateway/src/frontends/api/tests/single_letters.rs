@@ -8,13 +8,14 @@ use super::firms::{ANNA, BEA, Firms, SUBJECT, pdf_text};
 use crate::admin::{backup, export};
 use crate::delivery::{erasure, queue, support};
 use crate::frontends::api::keys::read_owner;
+use crate::model::custody::MailFile;
+use crate::model::reference;
 use crate::model::retention::days;
-use crate::model::{reference, sealed_file};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{address, stored_file};
 
 impl Firms {
-    async fn erase(&self, exchange: &str) -> anyhow::Result<()> {
+    pub(super) async fn erase(&self, exchange: &str) -> anyhow::Result<()> {
         Box::pin(erasure::expect_erasable(&self.api.gateway, exchange)).await?;
         Box::pin(erasure::erase(&self.api.gateway, exchange)).await
     }
@@ -26,8 +27,10 @@ async fn an_erasure_ends_every_way_to_one_letter() {
     let ((sent, inbound), (other, _)) = (firms.accepted_mails().await, firms.accepted_mails().await);
     let (gateway, store) = (&firms.api.gateway, &firms.api.gateway.store);
     for id in [&sent.exchange, &inbound] {
-        let (link, part) =
-            (store.expect_delivery(id).await.link, stored_file(gateway, &sealed_file(id)).await.unwrap());
+        let (link, part) = (
+            store.expect_delivery(id).await.link,
+            stored_file(gateway, &MailFile::Sealed.name(id)).await.unwrap(),
+        );
         assert_eq!(firms.certificate(id).await, (Verdict::Released, true));
         let position = firms.get("").await.text("next");
         for _ in 0..2 {
@@ -40,7 +43,7 @@ async fn an_erasure_ends_every_way_to_one_letter() {
         // A copy arrives again, and a task that was running stores what it had read.
         firms.pass_inbound(&part, "").await;
         assert_eq!(firms.stored_files(id).await, ["evidence", "proofs"]);
-        store.files().put(&crate::model::certificate_file(id), part).await.unwrap();
+        store.files().put(&MailFile::Certificate.name(id), part).await.unwrap();
         Box::pin(queue::run_tasks_within(gateway, days(1))).await;
         assert_eq!(firms.stored_files(id).await, ["evidence", "proofs"]);
         assert!(!firms.can_read(id).await && store.delivery_by_exchange(id).await.unwrap().is_none());
@@ -120,8 +123,8 @@ pub(super) async fn hold_and_erase(firms: &Firms) {
         assert!(refusal.contains(reference::mail_number(&sent.exchange)), "{refusal}");
     }
     // A cleanup has read its batch before the hold was placed.
-    store.archive(&sent, false).await.unwrap();
-    store.archive_received(&inbound).await.unwrap();
+    store.archive(&sent.exchange).await;
+    store.archive(&inbound).await;
     firms.clean_up_after(9000).await;
     assert!(firms.stored_files(&unheld.exchange).await.is_empty());
     assert_eq!(firms.stored_files(&sent.exchange).await.len(), 5);

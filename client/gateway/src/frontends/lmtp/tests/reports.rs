@@ -90,7 +90,7 @@ async fn a_failure_has_the_mail_withdrawn() {
     let mut sent = SentInvitation::new(false).await;
     assert!(!sent.receive("", &report("ben@example.net", "relayed", "250 2.0.0 ok")).await);
     assert!(sent.receive("", &report("ben@example.net", "failed", "552 5.2.2 Quota exceeded")).await);
-    assert_eq!(sent.stored_mail().await.detail, "552 5.2.2 Quota exceeded");
+    assert_eq!(sent.stored_mail().await.bounce.unwrap(), "552 5.2.2 Quota exceeded");
     // The cluster may find that the deadline came first.
     let notice = sent.expire().await;
     assert!(
@@ -107,7 +107,7 @@ async fn a_failed_alias_branch_ends_nothing() {
     for words in ["gone@example.net", "550 5.1.1 user unknown", "stays open"] {
         assert!(notice.contains(words), "{notice}");
     }
-    assert_eq!(sent.stored_mail().await.detail, "");
+    assert_eq!(sent.stored_mail().await.bounce, None);
 }
 
 #[tokio::test]
@@ -148,7 +148,7 @@ async fn outsiders_mails_are_wrapped_and_unsigned() {
                 String::from_utf8_lossy(&notice.attachments().next().unwrap().decoded()).into_owned();
             assert_eq!(attached.trim_end(), original.trim_end());
         }
-        assert_eq!(sent.stored_mail().await.detail, "");
+        assert_eq!(sent.stored_mail().await.bounce, None);
     }
 }
 

@@ -15,6 +15,7 @@ use crate::frontends::pickup_pages::forms::{self, DecisionForm};
 use crate::frontends::pickup_pages::parts;
 use crate::frontends::pickup_pages::request_context::MailPageContext;
 use crate::model::Obstacle;
+use crate::model::custody::MailFile;
 use crate::services::confirmers::ConfirmerRejection;
 use crate::services::user_certificate_ca;
 
@@ -36,7 +37,7 @@ pub(in crate::frontends::pickup_pages) async fn check(
     };
     let store = &context.pickup.gateway.store;
     // Check for a lost file first, so that it is not reported as the confirming provider's failure.
-    if store.files().read_usable(&mail.sealed_file()).await?.is_none() {
+    if context.files.read_usable(MailFile::Sealed).await?.is_none() {
         store.add_obstacle(&mail.exchange, Obstacle::File, "").await?;
         return Ok(ConfirmationResult::Pending(parts::storage_error_page(context)));
     }
@@ -116,8 +117,7 @@ async fn fetch(
     }
     let confirmer =
         gateway.confirmers.get(confirmer_name).context("its table in [confirmers] was removed")?;
-    let sealed_file =
-        gateway.store.files().read(&delivery.sealed_file()).await?.context("the sealed mail is missing")?;
+    let sealed_file = context.files.read(MailFile::Sealed).await?.context("the sealed mail is missing")?;
     let mail = spawn_blocking(|| SealedMail::read_header(sealed_file)).await??;
     let trust = gateway.clusters.get(&delivery.cluster)?.trust();
     let recipient_ca =

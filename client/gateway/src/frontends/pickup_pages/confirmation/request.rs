@@ -145,7 +145,8 @@ async fn pass_mail_rate_limit(
     recipient: &Address,
 ) -> anyhow::Result<bool> {
     let key = format!("confirm-to:{provider}:{}", address_hash(recipient));
-    gateway.store.pass_rate_limit(&key, RateLimit::TimesPer(MAX_MAILS_PER_HOUR, HOUR), fairpost::now()).await
+    let limit = RateLimit::TimesPer(MAX_MAILS_PER_HOUR, HOUR);
+    Ok(gateway.store.pass_rate_limit(&key, limit, fairpost::now()).await?)
 }
 
 fn write_mail(

@@ -5,6 +5,7 @@ use rand::Rng as _;
 
 use super::PickupGateway;
 use super::opened_mail::{base64_part, multipart, part};
+use crate::model::custody::MailFile;
 use crate::testing::stored_file;
 
 #[tokio::test]
@@ -19,13 +20,13 @@ async fn downloads_resume_without_decrypting_again() {
     assert!(stranger.get(&path("")).await.text().contains(&path("/sealed")));
     assert!(
         stranger.get(&path("/sealed")).await.bytes
-            == stored_file(&pickup.gateway, &delivery.sealed_file()).await.unwrap()
+            == stored_file(&pickup.gateway, &MailFile::Sealed.name(&delivery.exchange)).await.unwrap()
     );
 
     let mut browser = pickup.accept(&delivery).await;
     assert_eq!(browser.get(&path("/mail/files/1")).await.header("content-length"), "3500000");
-    files.remove(&delivery.sealed_file()).await.unwrap();
-    files.put(&delivery.certificate_file(), file.clone()).await.unwrap();
+    files.remove(&MailFile::Sealed.name(&delivery.exchange)).await.unwrap();
+    files.put(&MailFile::Certificate.name(&delivery.exchange), file.clone()).await.unwrap();
     browser.headers.push(("range", "bytes=3000000-"));
     for (suffix, expected) in
         [("/mail/files/1", &file[..]), ("/mail/whole", mail.as_bytes()), ("/certificate", &file)]

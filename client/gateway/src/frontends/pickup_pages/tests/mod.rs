@@ -40,6 +40,7 @@ use crate::delivery::answer::cluster_and_smtp_calls::{
 };
 use crate::delivery::gateway::Gateway;
 use crate::model::MailForPickup;
+use crate::model::custody::MailFile;
 use crate::services::smtp;
 use crate::testing::{GatewayBuilder, Provider, address, write_secret};
 
@@ -287,7 +288,11 @@ impl PickupGateway {
             token: None,
         };
         let store = &self.gateway.store;
-        store.files().put(&delivery.sealed_file(), Spool::of(sealed).unwrap()).await.unwrap();
+        store
+            .files()
+            .put(&MailFile::Sealed.name(&delivery.exchange), Spool::of(sealed).unwrap())
+            .await
+            .unwrap();
         assert!(store.add_delivery(&delivery).await.unwrap());
         delivery
     }

@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use fairpost::Timestamp;
 
 use super::{BackendState, MAIL, PickupGateway, RECIPIENT};
+use crate::model::custody::MailFile;
 use crate::storage::store::millis;
 
 /// A mail with HTML, its own picture, and files with odd names.
@@ -135,7 +136,7 @@ async fn content_that_is_not_a_mail_can_be_downloaded() {
 #[tokio::test]
 async fn a_missing_file_is_the_providers_fault() {
     let (pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
-    pickup.gateway.store.files().remove(&delivery.sealed_file()).await.unwrap();
+    pickup.gateway.store.files().remove(&MailFile::Sealed.name(&delivery.exchange)).await.unwrap();
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(page.status == StatusCode::INTERNAL_SERVER_ERROR && page.text().contains("fault in our service"));
 }

@@ -85,7 +85,7 @@ impl PerRecipientFiles {
             Ok(Some(user.texts.format(id, &variables)))
         };
         let max_bytes = user.portal.settings.max_bytes;
-        let mut content = user.store().files().writer(max_bytes)?;
+        let mut content = user.store().file_writer(max_bytes)?;
         let mut digest = Sha256::new().chain_update(&draft.id).chain_update(Sha256::digest(&name));
         let (mut content_digest, mut size) = (Sha256::new().chain_update(&draft.id), 0);
         while let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)? {

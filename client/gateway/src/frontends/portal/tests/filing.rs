@@ -8,6 +8,7 @@ use mail_parser::MessageParser;
 use super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address};
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
+use crate::model::custody::Reader;
 use crate::model::{AddressOrDomain, Mail, Stage};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{files_containing, new_storage_cipher, postgres, unpack_zip};
@@ -171,8 +172,10 @@ async fn the_reference_reaches_the_sender_alone() {
                 received.push(String::from_utf8_lossy(&part.decoded()).into_owned());
             }
         }
-        let (certificate, mut pdf) =
-            (Box::pin(evidence::recipient_certificate(&portal.gateway, &mail)), Vec::new());
+        let (certificate, mut pdf) = (
+            Box::pin(evidence::recipient_certificate(&portal.gateway, &mail, Reader::Recipient)),
+            Vec::new(),
+        );
         certificate.await.unwrap().unwrap().read_to_end(&mut pdf).unwrap();
         received.push(pdf_text(&pdf));
         let link = portal.gateway.store.expect_delivery(&mail.exchange).await.link;

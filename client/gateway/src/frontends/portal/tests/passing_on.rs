@@ -32,6 +32,8 @@ async fn downloads(portal: &PortalGateway, anna: &Browser, path: &str) -> Vec<(S
         let file = anna.get(&format!("{path}/evidence/{}", link.split('"').next().unwrap())).await;
         files.push((file.headers["content-disposition"].to_str().unwrap().to_owned(), file.bytes));
     }
+    let letter = anna.get(&format!("{path}/letter.eml")).await;
+    files.push((letter.headers["content-disposition"].to_str().unwrap().to_owned(), letter.bytes));
     files.extend(unpack_zip(&portal.log_in(MANAGER).await.get("/certificates.zip").await.bytes, 0));
     files
 }

@@ -57,7 +57,7 @@ async fn the_banner_names_the_cause_of_a_bounce() {
     ] {
         let path = anna.send(&[], &[]).await.mail_path();
         portal.set_stage(&portal.mail_at(&path).await, Stage::Undeliverable).await;
-        store.execute_sql(&format!("UPDATE mails SET detail = '{reply}'")).await;
+        store.execute_sql(&format!("UPDATE mails SET bounce = '{reply}'")).await;
         anna.get(&path).await.expect(200, advice);
     }
 }

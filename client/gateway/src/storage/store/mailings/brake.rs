@@ -15,9 +15,9 @@ use crate::storage::store::{Result, Store, millis, time, withdrawals};
 /// No task takes longer, so an older slot belongs to a gateway that has died.
 pub(super) const SEND_SLOT_TIMEOUT_MILLIS: i64 = 600_000;
 
-/// The values of `mailing_rows.held`, which keeps back an invitation that has not left.
+/// The values of `mailing_rows.brake`, which keeps back an invitation that has not left.
 #[derive(Clone, Copy)]
-pub(super) enum Hold {
+pub(super) enum Brake {
     None = 0,
     /// Until a user continues the mailing.
     Stopped = 1,
@@ -28,8 +28,8 @@ pub(super) enum Hold {
 /// queued.
 pub(in crate::storage::store) fn is_sendable_sql() -> String {
     format!(
-        "NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mail = mails.id AND held <> {}) AND NOT EXISTS ({})",
-        Hold::None as i64,
+        "NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mail = mails.id AND brake <> {}) AND NOT EXISTS ({})",
+        Brake::None as i64,
         withdrawals::queued_withdrawal_sql()
     )
 }
@@ -37,10 +37,10 @@ pub(in crate::storage::store) fn is_sendable_sql() -> String {
 /// The statement that puts the sealed but unsent mails of the mailings that meet a condition on hold.
 pub(in crate::storage::store) fn hold_unsent_mails_sql(condition: &str) -> String {
     format!(
-        "UPDATE mailing_rows SET held = {} WHERE held = {} AND mail IN (SELECT id FROM mails WHERE stage = 'sealed') \
+        "UPDATE mailing_rows SET brake = {} WHERE brake = {} AND mail IN (SELECT id FROM mails WHERE stage = 'sealed') \
          AND mailing IN (SELECT id FROM mailings WHERE {condition})",
-        Hold::Stopped as i64,
-        Hold::None as i64
+        Brake::Stopped as i64,
+        Brake::None as i64
     )
 }
 
@@ -55,25 +55,25 @@ impl Store {
         withdrawal_reason: Option<&str>,
     ) -> anyhow::Result<()> {
         let (reason, hold, stop_condition, hold_condition) = match withdrawal_reason {
-            Some(_) => (UnsentReason::Withdrawn, Hold::Withdrawn, "true", "true"),
-            None => (UnsentReason::Stopped, Hold::Stopped, "state IN ('waiting', 'sent')", "state = 'sent'"),
+            Some(_) => (UnsentReason::Withdrawn, Brake::Withdrawn, "true", "true"),
+            None => (UnsentReason::Stopped, Brake::Stopped, "state IN ('waiting', 'sent')", "state = 'sent'"),
         };
         // One statement, so that a row which becomes a mail at this moment is held.
         let update_rows = format!(
             "UPDATE mailing_rows SET state = CASE WHEN state = 'sent' THEN state ELSE $2 END, \
-             held = CASE WHEN {hold_condition} THEN $3 ELSE held END \
-             WHERE mailing = $1 AND number IN ({}) AND held <= $3 AND {stop_condition}",
+             brake = CASE WHEN {hold_condition} THEN $3 ELSE brake END \
+             WHERE mailing = $1 AND number IN ({}) AND brake <= $3 AND {stop_condition}",
             sql_list(numbers)
         );
         let metadata = About { withdrawal: withdrawal_reason.map(str::to_owned), ..mailing.metadata.clone() };
         let encrypted_metadata = withdrawal_reason.map(|_| self.encrypt_json(&metadata)).transpose()?;
         // A withdrawal's record is never replaced.
         let update_mailing = "UPDATE mailings SET stopped = $2, stopped_by = $3, about = COALESCE($4, about) \
-                      WHERE id = $1 AND NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held = $5)";
+                      WHERE id = $1 AND NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND brake = $5)";
         let update_mailing =
             sqlx::query(update_mailing).bind(mailing.id.clone()).bind(millis(fairpost::now()));
         let update_mailing =
-            update_mailing.bind(user.to_string()).bind(encrypted_metadata).bind(Hold::Withdrawn as i64);
+            update_mailing.bind(user.to_string()).bind(encrypted_metadata).bind(Brake::Withdrawn as i64);
         let id = mailing.id.clone();
         let change = self.database.transact(move |connection| {
             Box::pin(async move {
@@ -93,8 +93,8 @@ impl Store {
 
     /// Whether a mailing's invitation must not be sent. A missing row counts as held, so deleting one sends nothing.
     pub(crate) async fn is_held(&self, mail: &str) -> Result<bool> {
-        let query = sqlx::query("SELECT 1 FROM mailing_rows WHERE mail = $1 AND held = $2").bind(mail);
-        Ok(self.database.fetch_optional(query.bind(Hold::None as i64)).await?.is_none())
+        let query = sqlx::query("SELECT 1 FROM mailing_rows WHERE mail = $1 AND brake = $2").bind(mail);
+        Ok(self.database.fetch_optional(query.bind(Brake::None as i64)).await?.is_none())
     }
 
     /// Marks a row's invitation as in flight. Returns `false` if [`MAX_IN_FLIGHT`] others of the mailing are, on any
@@ -138,9 +138,9 @@ impl Store {
         let query = format!(
             "SELECT m.created FROM mailing_rows r JOIN tasks t ON t.name = {} \
              JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 AND r.number BETWEEN $4 - 50 AND $4 + 50 \
-             AND r.held = {} AND CASE WHEN t.failing_since IS NULL THEN t.due <= $2 ELSE $3 = 1 END",
+             AND r.brake = {} AND CASE WHEN t.failing_since IS NULL THEN t.due <= $2 ELSE $3 = 1 END",
             family::DELIVER.name_sql(&["r.mail"]),
-            Hold::None as i64
+            Brake::None as i64
         );
         let latest_lease_end = millis(fairpost::now().plus(LEASE).plus(LEASE));
         let query = sqlx::query(AssertSqlSafe(query.as_str()))
@@ -161,8 +161,8 @@ pub(super) async fn release_holds(
     now: Timestamp,
 ) -> Result<()> {
     let is_stopped = format!(
-        "mailing = $1 AND held = {} AND number NOT IN ({})",
-        Hold::Stopped as i64,
+        "mailing = $1 AND brake = {} AND number NOT IN ({})",
+        Brake::Stopped as i64,
         sql_list(skipped_rows)
     );
     let make_due = format!(
@@ -179,9 +179,9 @@ pub(super) async fn release_holds(
     // A summary may have counted the hold among the row's reported obstacles (`told`), which must not hide the next
     // obstacle.
     let release = format!(
-        "UPDATE mailing_rows SET held = {}, told = CASE WHEN told > reports THEN reports ELSE told END \
+        "UPDATE mailing_rows SET brake = {}, told = CASE WHEN told > reports THEN reports ELSE told END \
          WHERE {is_stopped}",
-        Hold::None as i64
+        Brake::None as i64
     );
     sqlx::query(AssertSqlSafe(release.as_str())).bind(id).execute(connection).await.map(drop)
 }

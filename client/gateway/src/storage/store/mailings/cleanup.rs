@@ -7,7 +7,7 @@ use sqlx::Row as _;
 use crate::common::concurrently;
 use crate::model::AddressOrDomain;
 use crate::storage::store::portal_drafts::draft_file_name;
-use crate::storage::store::{Result, Store, millis, schema};
+use crate::storage::store::{Result, Store, millis};
 
 /// Deletes the row of the mail `$1`, and makes its mailing's cleanup due. One with a letter has a due time already.
 pub(in crate::storage::store) const DELETE_ROW: [&str; 2] = [
@@ -94,17 +94,12 @@ impl Store {
         .await
     }
 
-    /// Adds the missing and damaged files of mailings that can still be sent, in a database of any version.
+    /// Adds the missing and damaged files of mailings that can still be sent.
     pub(in crate::storage::store) async fn find_unreadable_mailing_files(
         &self,
         unreadable: &mut Vec<String>,
     ) -> anyhow::Result<()> {
         let database = &self.database;
-        if !schema::has_table(&mut *database.pool().acquire().await?, database.is_sqlite(), "mailings")
-            .await?
-        {
-            return Ok(());
-        }
         let needed_files =
             "SELECT f.id FROM portal_files f JOIN mailings m ON m.id = f.draft WHERE m.letter IS NOT NULL";
         let still_needed = &format!("{needed_files} AND f.id = $1");

@@ -22,7 +22,7 @@ use super::portal_drafts::{Draft, Fields, Progress};
 use super::{Result, Store, address, millis, tasks, time};
 use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_RETENTION, UnsentReason};
 use crate::model::{AddressOrDomain, Task, domain};
-use brake::Hold;
+use brake::Brake;
 pub(super) use brake::{hold_unsent_mails_sql, is_sendable_sql};
 pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
 pub(super) use rows::claim_row;
@@ -188,9 +188,9 @@ async fn start(
     // The summaries begin anew: `watcher` is their task's id, and `told` is what they have reported.
     let update = "UPDATE mailings SET started = $3, watcher = 0, told = 0, told_at = $3, cleanup_due = $4, \
                   stopped = NULL, stopped_by = NULL WHERE id = $1 AND started = $2 AND EXISTS \
-                  (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held <> $5)";
+                  (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND brake <> $5)";
     let update = sqlx::query(update).bind(id).bind(millis(last_start)).bind(started_millis);
-    let update = update.bind(millis(now.plus(UNSENT_RETENTION))).bind(Hold::Withdrawn as i64);
+    let update = update.bind(millis(now.plus(UNSENT_RETENTION))).bind(Brake::Withdrawn as i64);
     if update.execute(&mut *connection).await?.rows_affected() == 0 {
         return Ok(false);
     }

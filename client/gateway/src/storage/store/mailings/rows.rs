@@ -5,7 +5,7 @@ use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
-use super::Hold;
+use super::Brake;
 use super::brake::SEND_SLOT_TIMEOUT_MILLIS;
 use crate::model::mailing::{Row, RowProgress, RowState, UnsentReason};
 use crate::model::{Mail, Stage};
@@ -26,7 +26,7 @@ impl Store {
     ) -> Result<Vec<RowProgress>> {
         // `told` counts the obstacles that summaries have reported.
         let query = format!(
-            "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.held, r.handled, r.offered, \
+            "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.brake, r.handled, r.offered, \
              r.downloaded, m.stage, m.expires, m.attention, m.undecidable, m.restored, \
              (SELECT MIN(happened) FROM timeline WHERE m.stage = 'expired' AND exchange = m.exchange \
              AND step = 'invited') AS invited, \
@@ -174,7 +174,7 @@ fn read_row_number(row: &AnyRow) -> Result<u32> {
 
 fn read_progress(row: &AnyRow) -> Result<RowProgress> {
     let is_undecidable = row.try_get::<Option<i64>, _>("undecidable")?.is_some();
-    let hold: i64 = row.try_get("held")?;
+    let brake: i64 = row.try_get("brake")?;
     let is_invited = row.try_get::<Option<i64>, _>("invited")?.is_some();
     let is_restored = row.try_get::<Option<i64>, _>("restored")? == Some(1);
     let needs_attention = row.try_get::<Option<i64>, _>("attention")? == Some(1);
@@ -186,14 +186,14 @@ fn read_progress(row: &AnyRow) -> Result<RowProgress> {
             stage if is_undecidable && !stage.is_end() => RowState::Undecidable,
             // No stop holds an invitation that is being handed over.
             Stage::Sealed if is_at_relay && !is_restored => RowState::Sent(Stage::Sealed),
-            Stage::Sealed if hold == Hold::Stopped as i64 => RowState::InvitationHeld(if is_restored {
+            Stage::Sealed if brake == Brake::Stopped as i64 => RowState::InvitationHeld(if is_restored {
                 UnsentReason::RestoredFromBackup
             } else {
                 UnsentReason::Stopped
             }),
-            Stage::Sealed if hold != Hold::None as i64 => RowState::InvitationHeld(UnsentReason::Withdrawn),
+            Stage::Sealed if brake != Brake::None as i64 => RowState::InvitationHeld(UnsentReason::Withdrawn),
             // The mailing was never resumed, so this letter must not be sent on paper either.
-            Stage::Expired if hold != Hold::None as i64 && !is_invited => {
+            Stage::Expired if brake != Brake::None as i64 && !is_invited => {
                 RowState::Unsent(UnsentReason::Expired)
             }
             stage => RowState::Sent(stage),

@@ -58,12 +58,9 @@ async fn evidence_is_kept_alike_in_both_databases() {
         };
         assert_eq!(store.mails_of(&owner, &filter, None, 9).await.unwrap().len(), 1);
 
-        let later = mail.expires.plus(Span::from_seconds(400 * 86_400));
-        store.archive(&store.mails_to_archive(later, later, 0).await.unwrap()[0], false).await.unwrap();
-        assert!(
-            store.mails_to_archive(later, later, 0).await.unwrap().is_empty()
-                && store.mails_of(&owner, &filter, None, 9).await.unwrap().is_empty()
-        );
+        store.archive(&mail.exchange).await;
+        assert!(store.expect_mail(&mail.id).await.is_archived);
+        assert!(store.mails_of(&owner, &filter, None, 9).await.unwrap().is_empty());
         store.count_sms(&mail.sender).await.unwrap();
         store.erase(&mail.sender).await.unwrap();
         let usage =

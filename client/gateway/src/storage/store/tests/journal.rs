@@ -16,7 +16,7 @@ async fn entries_outlast_an_erasure_and_the_evidence() {
     Action::new("customer remove", &anna).record(database).await.unwrap();
     store.erase(&anna).await.unwrap();
     for (later, count) in [(365, 1), (367, 0)] {
-        store.remove_old(fairpost::now().plus(days(later))).await.unwrap();
+        store.remove_old_journal_entries(0, fairpost::now().plus(days(later))).await.unwrap();
         assert_eq!(database.journal(None, None).await.unwrap().len(), count);
     }
 }

@@ -15,7 +15,7 @@ async fn predicates_agree_with_their_sql() {
     let mut invitable = Vec::new();
     for (stage, flags) in Stage::ALL.into_iter().flat_map(|stage| (0..8).map(move |flags| (stage, flags))) {
         sqlx::query(
-            "UPDATE mails SET stage = $1, decided = $2, undecidable = $3, detail = $4, link_disabled = $5",
+            "UPDATE mails SET stage = $1, decided = $2, undecidable = $3, bounce = NULLIF($4, ''), link_disabled = $5",
         )
         .bind(stage.name())
         .bind(stage.is_end().then_some(1_i64))

@@ -1,10 +1,12 @@
 mod confirmations;
+mod custody;
 mod encryption;
 mod erasure;
 mod evidence;
 mod fairness;
 mod journal;
 mod mail_state;
+mod own_tables;
 mod promises;
 mod schema;
 mod sessions;

@@ -228,7 +228,7 @@ async fn what_is_stored_comes_back(gateways: &Gateways) {
     let backlog = gateways.two.database.backlog(now).await.unwrap();
     assert_eq!((backlog.all, backlog.overdue, backlog.failing), (1, 1, 0));
     gateways.two.mark_undeliverable("stored", "mailbox full").await.unwrap();
-    assert_eq!(gateways.one.expect_mail("stored").await.detail, "mailbox full");
+    assert_eq!(gateways.one.expect_mail("stored").await.bounce.unwrap(), "mailbox full");
 
     let mut delivery = delivery(&sent, "0123456789abcdef");
     assert!(gateways.one.add_delivery(&delivery).await.unwrap());

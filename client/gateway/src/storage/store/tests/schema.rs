@@ -12,7 +12,7 @@ use crate::testing::{Provider, postgres};
 /// The statements of `sql`, without comments and with one space between tokens.
 fn normalized_statements(sql: &str) -> BTreeSet<String> {
     let lines: Vec<_> = sql.lines().map(|line| line.split("--").next().unwrap()).collect();
-    let code = lines.join(" ").replace('(', " ( ").replace(')', " ) ").replace(',', " , ");
+    let code = lines.join(" ").replace('"', "").replace('(', " ( ").replace(')', " ) ").replace(',', " , ");
     let statements =
         code.split(';').map(|statement| statement.split_whitespace().collect::<Vec<_>>().join(" "));
     statements.filter(|statement| !statement.is_empty()).collect()
@@ -112,13 +112,7 @@ async fn connections_to_a_standby_are_replaced() {
 #[test]
 fn running_gateways_name_their_columns() {
     // Commands that read older schemas, and subqueries that name theirs.
-    let allowed = [
-        ("columns.rs", 1),
-        ("outages.rs", 2),
-        ("snapshot.rs", 2),
-        ("statistics.rs", 1),
-        ("undecidable.rs", 1),
-    ];
+    let allowed = [("columns.rs", 1), ("outages.rs", 2), ("statistics.rs", 1), ("undecidable.rs", 1)];
     let store = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/storage/store");
     for path in crate::testing::files_containing(&store, "*")
         .iter()

@@ -6,7 +6,9 @@ use std::time::Duration;
 use fairpost::Span;
 
 use crate::config::Config;
+use crate::model::custody::Periods;
 use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::store::purge::Occasion;
 use crate::storage::store::{Database, Store, schema};
 
 #[tokio::test]
@@ -27,7 +29,13 @@ async fn openings_of_earlier_versions_stay() {
         let store = Store::open(&config.database(), &config.files(), vault).await.unwrap();
         let newest = store.database().newest_mails(None, 1).await.unwrap()[0].created;
         let month_later = newest.plus(Span::from_seconds(30 * 86_400));
-        assert_eq!(store.mails_with_old_openings(month_later, 7).await.unwrap(), []);
+        let periods = Periods { opening_days: Some(7), ..Periods::UNLIMITED };
+        for exchange in store.files().list("openings").await.unwrap() {
+            store
+                .purge(&exchange, Occasion::Retention { periods, now: month_later, keeps_reference: false })
+                .await
+                .unwrap();
+        }
         assert_eq!(store.files().list("openings").await.unwrap().len(), 5);
         store.probe().await.unwrap();
     }

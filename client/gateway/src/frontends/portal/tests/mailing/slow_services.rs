@@ -137,5 +137,6 @@ async fn a_zip_file_and_an_export_wait_for_eight_time_stamps_at_once() {
     stamps.hold_until(MAX_JOBS);
     let (owner, directory) = (AddressOrDomain::Address(address(ANNA)), portal.directory.join("export"));
     let summary = Box::pin(export(&gateway, &owner, &Default::default(), true, &directory)).await.unwrap();
-    assert_eq!((summary.missing_files, stamps.peak_and_total()), (vec![], (MAX_JOBS, count)));
+    // An open mail has a proof of posting with its letter, and one without.
+    assert_eq!((summary.missing_files, stamps.peak_and_total()), (vec![], (MAX_JOBS, 2 * count)));
 }
