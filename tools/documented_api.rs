@@ -1,4 +1,4 @@
-//! The SDK's names that the text of the manual of 0.8.0 shows, each used as a reader would use it. `tools/check-api`
+//! The SDK's names that the text of the manual of 0.9.0 shows, each used as a reader would use it. `tools/check-api`
 //! compiles this list, and the manual's examples, which have the other names. Nothing runs it.
 //!
 //! It spells no type that the manual does not, so that those can be renamed.
@@ -15,9 +15,7 @@ use fairpost::{client, content_proof, output_guard, trust, verify};
 fn files_to_keep(identity: &Identity, path: &Path) -> anyhow::Result<()> {
     identity.create(path)?;
     identity.save(path)?;
-    if let Some(warning) = output_guard::check(path)? {
-        println!("{warning}");
-    }
+    output_guard::check(path)?;
     Ok(())
 }
 

@@ -12,10 +12,10 @@ macro_rules! released {
     };
 }
 
-released!(first_mail, "../../../tests/released/2d6803a/sdk/src/bin/first_mail.rs");
-released!(quick_start, "../../../tests/released/2d6803a/sdk/src/bin/quick_start.rs");
-released!(seal_file, "../../../tests/released/2d6803a/sdk/src/bin/seal_file.rs");
-released!(watch, "../../../tests/released/2d6803a/sdk/src/bin/watch.rs");
+released!(first_mail, "../../../tests/released/a48bc92/sdk/src/bin/first_mail.rs");
+released!(quick_start, "../../../tests/released/a48bc92/sdk/src/bin/quick_start.rs");
+released!(seal_file, "../../../tests/released/a48bc92/sdk/src/bin/seal_file.rs");
+released!(watch, "../../../tests/released/a48bc92/sdk/src/bin/watch.rs");
 
 #[test]
 fn every_released_sdk_source_is_compiled() {
