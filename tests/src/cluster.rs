@@ -86,8 +86,6 @@ pub struct Settings {
     pub longest_lifetime_seconds: u64,
     /// How long signed evidence is retained.
     pub retention_seconds: u64,
-    /// A lower feature level, which only a release's `fairpostctl` can set.
-    pub level: Option<u16>,
     /// Turns direct rounds off, which only a debug build can do.
     pub is_log_only: bool,
     /// Raises the election timeout to 3 to 5 s, because a leader on a busy machine may be silent for a second. For
@@ -106,7 +104,6 @@ impl Default for Settings {
             grace_millis: 1000,
             longest_lifetime_seconds: 90 * day,
             retention_seconds: 913 * day,
-            level: None,
             is_log_only: false,
             slow_elections: false,
         }
@@ -209,7 +206,6 @@ impl Cluster {
         let hosts: Vec<String> = hosts.iter().map(ToString::to_string).collect();
         let hosts = if hosts.is_empty() { vec![] } else { vec!["--hosts".to_owned(), hosts.join(",")] };
         let faults = settings.faults.map_or(vec![], |faults| vec!["--faults".to_owned(), faults.to_string()]);
-        let level = settings.level.map_or(vec![], |level| vec!["--level".to_owned(), level.to_string()]);
         let output = ctl(["init", "--name", "test", "--dir"])
             .release(release)
             .command()
@@ -223,7 +219,6 @@ impl Cluster {
             .args(["--retention-s", &settings.retention_seconds.to_string()])
             .args(hosts)
             .args(faults)
-            .args(level)
             .output()?;
         ensure!(output.status.success(), "fairpostctl init: {}", String::from_utf8_lossy(&output.stderr));
         let (trust, _) = dealer::generate_key(&path)?;

@@ -9,7 +9,7 @@ use anyhow::ensure;
 use crate::{Cluster, CommandOutput, Settings, binary, ctl, eventually, run};
 
 /// The commit of the latest release.
-pub const LATEST: &str = "2d6803a";
+pub const LATEST: &str = "a48bc92";
 
 /// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]

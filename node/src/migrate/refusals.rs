@@ -76,3 +76,21 @@ fn adds_too_many(signed_config: &ClusterSignedConfig) -> bool {
         |member: &&Member| previous_view.is_some_and(|old| old.member_by_key(member.key_id()).is_none());
     claims::began_by_claims(signed_config) && view.members().iter().filter(is_new).count() > view.quorum().f()
 }
+
+#[cfg(test)]
+mod tests {
+    use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest};
+    use fairpost_fixtures::mock_cluster::MockCluster;
+
+    use super::*;
+
+    /// The mock's members report level 0.
+    #[tokio::test]
+    async fn the_migration_waits_while_more_than_f_others_run_a_lower_level() {
+        let cluster = MockCluster::new();
+        let _members = cluster.serve([Honest, Honest, Dead, Dead]);
+        check_members(cluster.trust.view(), "n1").await.unwrap();
+        let error = check_members(cluster.trust.view(), "n4").await.unwrap_err();
+        assert!(matches!(&error, Error::EarlierServers { members } if members == "n1, n2"), "{error}");
+    }
+}

@@ -28,7 +28,7 @@ pub(crate) struct Gateway {
     metrics: SocketAddr,
     environment: Environment,
     process: Mutex<Option<Child>>,
-    /// Whether the next launch creates the database first, as a set-up does. Releases up to 0.8.0 need none.
+    /// Whether the next launch creates the database first, as a set-up does.
     pub(crate) needs_database: AtomicBool,
 }
 
@@ -52,7 +52,7 @@ impl Gateway {
 
     /// Starts the process without waiting until it is ready: Postfix queues mails until then.
     pub(crate) fn launch(&self) {
-        if self.needs_database.swap(false, Ordering::Relaxed) && self.release == Release::current_build() {
+        if self.needs_database.swap(false, Ordering::Relaxed) {
             let mut migrate = Command::new(self.release.program("fairpost-gateway"));
             let output = migrate
                 .args(["migrate", "--config"])

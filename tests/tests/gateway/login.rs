@@ -1,12 +1,9 @@
 //! Tests that the gateway certifies mail only for its Postfix, and the scripts that set up the logins between the two.
 
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use fairpost_fixtures::postgres;
 use fairpost_tests::fault_injection::command;
 use fairpost_tests::postfix::{MailServer, PASSWORD};
-use fairpost_tests::release::{LATEST, Release};
 use fairpost_tests::{Cluster, Settings, eventually};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -25,8 +22,8 @@ fn run_on(server: &MailServer, script: &str) -> anyhow::Result<String> {
     command("env", [&format!("MAIL_CONFIG={}", server.path("postfix").display()), "sh", "-ec", &script])
 }
 
-/// Starts a mail server as 0.8.0 has set it up, and creates a provider whose gateway has no secret.
-async fn provider_without_login(settings: &str) -> (TestProvider, PathBuf) {
+/// Starts a mail server without a login, and creates a provider whose gateway has no secret.
+async fn provider_without_login() -> (TestProvider, PathBuf) {
     let remove_login = |server: &MailServer| {
         std::fs::remove_file(server.path("postfix/fairpost-login.regexp"))?;
         server.edit("postfix/master.cf", |master| {
@@ -35,7 +32,7 @@ async fn provider_without_login(settings: &str) -> (TestProvider, PathBuf) {
     };
     let postfix = MailServer::start_with("fairpost", remove_login).await.unwrap();
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let provider = TestProvider::without_gateway(cluster, postfix, settings, vec![]).await;
+    let provider = TestProvider::without_gateway(cluster, postfix, "", vec![]).await;
     let secret_file = provider.secret_file();
     std::fs::remove_file(&secret_file).unwrap();
     (provider, secret_file)
@@ -82,7 +79,7 @@ async fn a_local_user_cannot_have_mail_certified() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system, ci"]
 async fn mail_waits_for_a_missing_login_and_one_command_repairs_it() {
-    let (provider, secret_file) = provider_without_login("").await;
+    let (provider, secret_file) = provider_without_login().await;
     provider.edit("[relay]", &format!("[relay]\nresolver = '{}'", start_resolver().await));
     provider.gateway.launch();
     provider.gateway.wait_ready().await;
@@ -148,27 +145,6 @@ async fn postfix_never_sends_the_secret_itself() {
     assert!(lines.next_line().await.unwrap().unwrap().starts_with("LHLO "));
     writer.write_all(b"250-gateway\r\n250 AUTH PLAIN LOGIN\r\n").await.unwrap();
     assert_eq!(lines.next_line().await.unwrap().as_deref().unwrap_or("QUIT"), "QUIT");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn two_gateways_get_the_login_one_at_a_time() {
-    let database = postgres::Server::start();
-    let (mut provider, secret_file) =
-        provider_without_login(&format!("database = '{}'", database.address("postgres"))).await;
-    let second_address = Ipv4Addr::new(127, 0, 0, 2).into();
-    provider.postfix.route_to_gateways(&[Ipv4Addr::LOCALHOST.into(), second_address]).unwrap();
-    provider.gateway.release = Release::from_commit(LATEST).unwrap();
-    provider.gateway.launch();
-    certify(&provider, "before@example.net").await;
-    run_on(&provider.postfix, &format!("sh {SCRIPTS}/add-login.sh {secret_file:?}")).unwrap();
-    certify(&provider, "prepared@example.net").await;
-
-    let new_gateway = provider.second_gateway(second_address);
-    new_gateway.wait_ready().await;
-    certify(&provider, "beside@example.net").await;
-    provider.gateway.kill();
-    certify(&provider, "after@example.net").await;
-    assert!(!new_gateway.log().contains("add-login.sh"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

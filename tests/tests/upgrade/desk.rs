@@ -117,16 +117,6 @@ impl CliParties {
             .await;
     }
 
-    /// Fetches the proof again, and returns the epoch that it names.
-    pub(crate) async fn epoch_of(&self, release: &Release, name: &str) -> u64 {
-        self.prove(release, name).await;
-        let line =
-            format!("verify -o json --cluster {} --mail @{name}.eml @{name}.proof", self.trust.display());
-        let report: serde_json::Value =
-            serde_json::from_slice(&self.run_fairpost(release, &line).await).unwrap();
-        report["finding"]["epoch"].as_u64().unwrap()
-    }
-
     /// Seals, opens and proves a mail, and returns its name.
     pub(crate) async fn exchange(&self, release: &Release) -> String {
         let name = self.seal(release).await;

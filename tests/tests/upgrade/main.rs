@@ -27,11 +27,6 @@ async fn servers_change_their_version_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_servers_raise_their_level_before_they_upgrade() {
-    Box::pin(scenarios::level_rises_under_load(latest())).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn released_clients_outlive_their_servers() {
     Box::pin(scenarios::clients_outlive_their_servers(latest())).await;
 }
