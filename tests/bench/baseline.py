@@ -38,8 +38,7 @@ def steady_run(build: pathlib.Path, directory: pathlib.Path, arguments: argparse
 
 def failover_run(build: pathlib.Path, directory: pathlib.Path, _: argparse.Namespace) -> Report:
     directory.mkdir()
-    # Up to version 0.8.0, a returning leader stops the log.
-    waits = failover.measure(build, directory, 1, tuple(fault for fault in failover.FAULTS if fault != "returning"))
+    waits = failover.measure(build, directory, 1)
     return {f"leader {fault} (ms)": 1e3 * wait for fault, (wait,) in waits.items()}
 
 

@@ -122,10 +122,8 @@ def longest_wait(binaries: pathlib.Path, directory: pathlib.Path, fault: str) ->
     return longest
 
 
-def measure(
-    binaries: pathlib.Path, directory: pathlib.Path, rounds: int, faults: tuple[str, ...] = FAULTS
-) -> dict[str, list[float]]:
+def measure(binaries: pathlib.Path, directory: pathlib.Path, rounds: int) -> dict[str, list[float]]:
     return {
         fault: [longest_wait(binaries, directory / f"{index}-{number}", fault) for number in range(rounds)]
-        for index, fault in enumerate(faults)
+        for index, fault in enumerate(FAULTS)
     }

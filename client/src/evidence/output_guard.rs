@@ -16,7 +16,6 @@ use fairpost_proto::proof_of_posting::PostingProof;
 
 use super::content_proof::copy_and_hash;
 use crate::files::secret_file::Error;
-use crate::messages::draft::Warning;
 use crate::messages::file_import::FileType;
 use crate::messages::file_import::secret::{Secret, existing_file};
 use crate::messages::mail;
@@ -25,14 +24,13 @@ use crate::messages::sealed_mail::{self, SealedMail};
 /// As many symbolic links as Linux follows.
 const MAX_LINKS: usize = 40;
 
-/// Checks that an output to `path` would replace nothing that can't be made again. It returns no warning any more, and
-/// keeps the type that the manual of 0.8.0 describes.
+/// Checks that an output to `path` would replace nothing that can't be made again.
 ///
 /// # Errors
 ///
 /// [`Error::Io`]: of the kind `AlreadyExists` for a protected file, or of another if the file can't be read.
-pub fn check(path: &Path) -> Result<Option<Warning>, Error> {
-    check_existing_file(path).map(|()| None).map_err(|source| Error::Io { path: path.to_owned(), source })
+pub fn check(path: &Path) -> Result<(), Error> {
+    check_existing_file(path).map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
 /// Like [`check`], but allows replacing a file that equals `content`. Leaves `content` at its start.
@@ -42,7 +40,7 @@ pub fn check(path: &Path) -> Result<Option<Warning>, Error> {
 /// Those of [`check`].
 #[doc(hidden)]
 pub fn check_for(path: &Path, content: &mut (impl Read + Seek)) -> Result<(), Error> {
-    let result = check(path).map(drop);
+    let result = check(path);
     let mut has_same_content = || {
         content.rewind()?;
         if result.is_ok() {

@@ -21,6 +21,6 @@ fn databases_have_only_released_columns() {
     ];
     assert_eq!(
         found, expected,
-        "0.8.0 cannot open a database with an unknown column family: put new data into a database of its own"
+        "0.9.0 cannot open a database with an unknown column family: put new data into a database of its own"
     );
 }

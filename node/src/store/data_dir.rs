@@ -22,7 +22,7 @@ const IDENTITY_FILE: &str = "node.json";
 const GENERATION_FILE: &str = "ledger.json";
 /// The format of the first release. Those below [`FORMAT_LEVEL_5`] are [migrated](crate::migrate).
 const OLDEST_FORMAT: u32 = 4;
-/// The member follows level 5. Version 0.8.0 opens this format too.
+/// The member follows level 5.
 pub(crate) const FORMAT_LEVEL_5: u32 = 7;
 /// The directory was migrated, and no earlier version may open it: that would ignore the converted claims.
 pub(crate) const FORMAT_MIGRATED: u32 = 8;
@@ -333,7 +333,7 @@ mod tests {
     fn a_format_is_never_lowered() {
         let dir = tempfile::tempdir().unwrap();
         let folder = DataDir::open(dir.path(), &identity("alpha", 1)).unwrap();
-        assert_eq!(DataDir::format(dir.path()), Ok(Some(7)), "0.8.0 opens a new directory");
+        assert_eq!(DataDir::format(dir.path()), Ok(Some(7)));
         folder.raise_format(FORMAT_MIGRATED).unwrap();
         folder.raise_format(FORMAT_LEVEL_5).unwrap();
         assert_eq!(DataDir::format(dir.path()), Ok(Some(8)));

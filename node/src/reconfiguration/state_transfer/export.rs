@@ -74,9 +74,9 @@ impl Cursor {
     }
 }
 
-/// Whether an honest member's page at this cursor lists its history. Version 0.8.0 continues that in a further part.
+/// Whether an honest member's page at this cursor lists its history.
 pub(super) fn lists_history(cursor: &[u8]) -> bool {
-    cursor.get(size_of::<u64>()).is_some_and(|part_tag| *part_tag >= 2)
+    cursor.get(size_of::<u64>()) == Some(&2)
 }
 
 impl StateExporter {

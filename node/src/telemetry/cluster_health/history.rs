@@ -24,7 +24,7 @@ pub struct EpochHandoverStatus {
     pub epoch: u32,
     /// The latest possible deadline of its exchanges.
     pub until: String,
-    /// Always null. The manual of 0.8.0 shows this key.
+    /// Always null. Version 0.9.0 promises this key (`json.txt` in `tests/released`).
     pub quorum: Option<QuorumStatus>,
     /// Whether a quorum of a later epoch has taken over its open exchanges.
     pub is_handed_over: bool,
