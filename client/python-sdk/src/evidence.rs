@@ -11,7 +11,7 @@ use fairpost::internal::secret_file::OutputPath;
 use fairpost::internal::{mail, state_directory};
 use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::verify::{self, ContentCheck};
-use fairpost::{PostingProof, Proof, Spool, Trust, Verdict, content_proof, output_guard};
+use fairpost::{PostingProof, Proof, Spool, Trust, content_proof, output_guard};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::proof::Claim;
 use pyo3::prelude::*;
@@ -147,15 +147,38 @@ pub(crate) fn verify(
     Ok((report, content.map(|content| stream::deliver(content, file, cancel)).transpose()?.flatten()))
 }
 
+/// The opening that the caller wants in a certificate.
+#[derive(FromPyObject)]
+enum OpeningChoice {
+    /// Whether to embed the one in the state directory.
+    Stored(bool),
+    Given(InputSource),
+}
+
+/// The opening to embed. A stored one requires a choice, because the certificate may be meant for either party.
+fn choose_opening(choice: Option<OpeningChoice>, exchange: ExchangeId) -> Result<Option<InputSource>> {
+    match (choice, state_directory::find_opening(exchange)) {
+        (Some(OpeningChoice::Given(source)), _) => Ok(Some(source)),
+        (Some(OpeningChoice::Stored(true)), Some(path)) => Ok(Some(InputSource::Path(path))),
+        (Some(OpeningChoice::Stored(false)), _) | (None, None) => Ok(None),
+        (Some(OpeningChoice::Stored(true)), None) => Err(Error::Value(
+            "the state directory has no opening of this mail: pass its file as opening, or opening=False".into(),
+        )),
+        (None, Some(_)) => Err(Error::Value(
+            "this mail's opening is stored, and shows the letter to every reader of a certificate that embeds it: \
+             pass opening=True for the sender's certificate, or opening=False for one that the recipient may see"
+                .into(),
+        )),
+    }
+}
+
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 pub(crate) struct Pdf {
     proof: InputSource,
     mail: Option<InputSource>,
     posting: Option<InputSource>,
-    opening: Option<InputSource>,
-    /// Whether the certificate of an unaccepted mail gets the opening from the state directory.
-    embeds_stored_opening: bool,
+    opening: Option<OpeningChoice>,
     language: String,
     time_zone: String,
     subject: Option<String>,
@@ -173,23 +196,12 @@ impl Pdf {
         let bytes = read_evidence(self.proof, cancel)?.proof;
         let (proof, posting, embedded);
         let mut opening = Vec::new();
-        let (mut exchange, mut stored_opening) = (None, None);
-        let mut certificate = if PostingProof::is(&bytes) {
+        let (mut certificate, exchange) = if PostingProof::is(&bytes) {
             posting = PostingProof::parse_for(&bytes, trust.cluster())?;
-            if self.opening.is_some() {
-                exchange = Some(posting.verify(trust)?.exchange);
-            }
-            Certificate::of_posting(&posting, trust)
+            (Certificate::of_posting(&posting, trust), posting.verify(trust)?.exchange)
         } else {
             proof = Proof::parse_for(&bytes, trust.cluster())?;
-            if self.opening.is_some() {
-                exchange = Some(verify::verify(&proof, trust)?.exchange);
-            } else if self.embeds_stored_opening {
-                let report = verify::verify(&proof, trust)?;
-                stored_opening = state_directory::find_opening(report.exchange)
-                    .filter(|_| report.verdict != Verdict::Released);
-            }
-            Certificate::new(&proof, trust)
+            (Certificate::new(&proof, trust), verify::verify(&proof, trust)?.exchange)
         };
         certificate = certificate.language(language).time_zone(&zone).describe_mail();
         if let Some(source) = self.posting {
@@ -197,17 +209,12 @@ impl Pdf {
             embedded = PostingProof::parse_for(&found.posting.unwrap_or(found.proof), trust.cluster())?;
             certificate = certificate.posting(&embedded);
         }
-        let has_stored_opening = stored_opening.is_some();
-        if let Some(path) = stored_opening {
-            // One byte more than fits is enough for the certificate to refuse it.
-            let file = InputSource::Path(path).open_until(cancel)?;
-            file.take(delivery_certificate::MAX_SEALED as u64 + 1).read_to_end(&mut opening)?;
-            certificate = certificate.opening(&opening);
-        } else if let Some((source, exchange)) = self.opening.zip(exchange) {
+        let has_stored_opening = matches!(self.opening, Some(OpeningChoice::Stored(true)));
+        if let Some(source) = choose_opening(self.opening, exchange)? {
             let mut found = find_opening(source, exchange, cancel)?;
             if found.size()? > delivery_certificate::MAX_SEALED as u64 {
                 let message =
-                    "the opening is too large for a certificate: leave it out, and pass it to verify()";
+                    "the opening is too large for a certificate: pass opening=False, and give it to verify()";
                 return Err(Error::invalid("PROOF", message));
             }
             found.read_to_end(&mut opening)?;

@@ -38,23 +38,50 @@ def test_the_default_opening_proves_a_refused_mail(client: Client, anna: Identit
     proof = client.proof(anna, mail.opening.with_suffix(".header"))
     assert client.verify(proof, opening=mail.opening).content_verified
     from_command = command("fairpost proof --identity anna.id --pdf sealed.eml")
-    for certificate in client.certificate(proof, "sealed.eml"), from_command:
+    for certificate in (
+        client.certificate(proof, "sealed.eml", opening=True),
+        client.certificate(proof, opening=True),
+        client.certificate(posting, opening=True),
+        from_command,
+    ):
         shown = io.BytesIO()
         client.verify(certificate, output=shown)
         assert shown.getvalue() == LETTER
     for certificate in (
         client.certificate(proof, "sealed.eml", opening=False),
-        client.certificate(proof),
-        client.certificate(posting, "sealed.eml"),
+        client.certificate(posting, "sealed.eml", opening=False),
+        command("fairpost proof --identity ben.id --pdf sealed.eml"),
     ):
         assert not client.verify(certificate).content_verified
+
+
+@pytest.mark.parametrize("answer", ["open", "refuse"])
+def test_a_stored_opening_requires_a_choice(client: Client, anna: Identity, ben: Identity, answer: str) -> None:
+    mail = client.seal(anna, ben.card(), LETTER, "sealed.eml")
+    posting = client.post(anna, mail)
+    getattr(client, answer)(ben, "sealed.eml")
+    proof = client.proof(ben, mail)
+    calls = [(evidence, sealed) for evidence in (proof, posting) for sealed in ("sealed.eml", None)]
+    for evidence, sealed in calls:
+        with pytest.raises(ValueError, match=r"opening=True .* opening=False"):
+            client.certificate(evidence, sealed)
+    assert client.verify(client.certificate(proof, "sealed.eml", opening=True)).content_verified
+
+    assert mail.opening
+    mail.opening.rename("moved")
+    for evidence, sealed in calls:
+        shows_letter = answer == "open" and evidence is proof and sealed is not None
+        assert client.verify(client.certificate(evidence, sealed)).content_verified == shows_letter
+        with pytest.raises(ValueError, match="has no opening"):
+            client.certificate(evidence, sealed, opening=True)
+        assert client.verify(client.certificate(evidence, sealed, opening="moved")).content_verified
 
 
 def test_the_opening_is_embedded_if_the_sealed_mail_does_not_fit_beside_it(anna: Identity, ben: Identity) -> None:
     client = Client(TRUST, timeout=HANG)
     mail = client.seal(anna, ben.card(), LETTER + (b"x" * 62 + b"\r\n") * (33 << 14), "sealed", bare=True)
     client.withdraw(anna, mail)
-    assert client.verify(client.certificate(client.proof(anna, mail), "sealed")).content_verified
+    assert client.verify(client.certificate(client.proof(anna, mail), "sealed", opening=True)).content_verified
 
 
 def test_a_sender_can_keep_the_plaintext_out_of_the_state(client: Client, anna: Identity, ben: Identity) -> None:

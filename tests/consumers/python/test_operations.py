@@ -74,12 +74,12 @@ def test_certificates_carry_posting_proof_and_mail(client, anna, ben, mail):
     posting = client.post(anna, mail)
     posted = client.verify(posting, "sealed.eml")
     assert (posted.verdict, posted.decided) == (None, None) and posted.posted >= mail.created
-    assert client.verify(client.certificate(posting)) == posted
+    assert client.verify(client.certificate(posting, opening=False)) == posted
 
     client.open(ben, "sealed.eml")
     options = {"language": "de", "time_zone": "Europe/Rome", "subject": "Kündigung", "provider": "Example Post"}
     proof = client.proof(anna, mail)
-    pdf = client.certificate(proof, "sealed.eml", posting=posting, **options)
+    pdf = client.certificate(proof, "sealed.eml", posting=posting, opening=False, **options)
     report = client.verify(io.BytesIO(pdf), output="shown.eml")
     assert (report.verdict, report.posted, report.content_verified) == (Verdict.RELEASED, posted.posted, True)
     assert pdf.startswith(b"%PDF-") and Path("shown.eml").read_bytes() == LETTER
@@ -89,7 +89,7 @@ def test_each_certificate_option_changes_the_pdf(anna, mail):
     client = Client(TRUST)
     posting = client.post(anna, mail)
     options = [{}, {}, {"language": "it"}, {"time_zone": "Asia/Tokyo"}, {"subject": "Rent"}, {"provider": "Post"}]
-    assert len({client.certificate(posting, **option) for option in options}) == len(options) - 1
+    assert len({client.certificate(posting, opening=False, **option) for option in options}) == len(options) - 1
 
 
 def test_proof_is_found_in_a_mail(client, anna, mail):
@@ -106,7 +106,7 @@ def test_refresh_returns_a_usable_trust_file(client, mail):
 def test_command_accepts_what_python_made(anna, mail):
     assert command("fairpost open --identity ben.id sealed.eml") == LETTER
     client = Client(TRUST)
-    Path("proof.pdf").write_bytes(client.certificate(client.proof(anna, mail), "sealed.eml"))
+    Path("proof.pdf").write_bytes(client.certificate(client.proof(anna, mail), "sealed.eml", opening=False))
     finding = json.loads(command("fairpost verify -o json proof.pdf"))["finding"]
     assert (Verdict(finding["verdict"]), finding["exchange"]) == (Verdict.RELEASED, mail.exchange)
     assert finding["content"] == "shown"

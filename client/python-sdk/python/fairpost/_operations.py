@@ -169,7 +169,7 @@ def certificate(
     sealed: Source | None = None,
     *,
     posting: Source | None = None,
-    opening: Source | Literal[False] | None = None,
+    opening: Source | bool | None = None,
     language: str = "en",
     time_zone: str = "UTC",
     subject: str | None = None,
@@ -180,16 +180,15 @@ def certificate(
     It embeds the proof, `posting`, and the `sealed` mail (up to 64 MiB), which its readers can open if the proof
     discloses it. `language` is en, de, es, fr or it. `subject` and the name of the `provider` are printed as unproved.
 
-    With the opening, it proves the content of a mail that was not accepted, and every reader sees that content. Given
-    the proof of a verdict and `sealed`, it takes the opening from the state directory, unless `opening` is another
-    source or False. So pass False for a certificate that the recipient may see.
+    With the `opening`, it proves the content even of a mail that was not accepted, and every reader sees that content.
+    True embeds the one that `seal` stored in the state directory, and False embeds none, as the recipient's certificate
+    requires. Raises ValueError if an opening is stored and `opening` is not given, or if it is True and none is stored.
     """
     pdf = {
         "proof": (yield from source(proof, _native.MAX_SAVED)),
         "mail": None if sealed is None else (yield from _whole(sealed)),
         "posting": None if posting is None else (yield from source(posting, _native.MAX_SAVED)),
-        "opening": None if opening is None or opening is False else (yield from source(opening)),
-        "embeds_stored_opening": opening is None and sealed is not None,
+        "opening": opening if opening is None or isinstance(opening, bool) else (yield from source(opening)),
         "language": language,
         "time_zone": time_zone,
         "subject": subject,
