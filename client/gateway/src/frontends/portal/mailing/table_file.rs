@@ -1,6 +1,7 @@
 //! Loads a workbook, or a CSV or TSV file, into the table's field, as if its text had been pasted
 //! (`tests::mailing::table_file`).
 
+use axum::http::header::ACCEPT_LANGUAGE;
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::UTF_8;
 use fairpost_common::text::sanitized_line;
@@ -84,13 +85,14 @@ pub(in crate::frontends::portal) async fn receive(
     }
     let is_zip = workbook::is_zip(&bytes);
     let has_workbook_name = is_workbook(part.file_name().unwrap_or_default());
+    let tld = tld_hint(user);
     let permit = READING.lock().await;
     let read = move || {
         let _permit = permit;
         match is_zip {
             true => workbook::read(&bytes).map(|text| (text, false)),
             false if has_workbook_name => Err(Refusal::Unreadable),
-            false => decode(&bytes),
+            false => decode(&bytes, tld),
         }
     };
     let (text, is_encoding_guessed) = match spawn_blocking(read).await? {
@@ -110,12 +112,43 @@ pub(in crate::frontends::portal) async fn receive(
     Ok(None)
 }
 
+/// The top-level domain that tells the detector which code page the user's spreadsheet program is likely to write.
+/// The browser's first language counts too, because the portal may have no texts in it.
+fn tld_hint(user: &User) -> &'static str {
+    let browser_languages = user.headers.get(ACCEPT_LANGUAGE).and_then(|value| value.to_str().ok());
+    [user.texts.code(), browser_languages.unwrap_or_default()]
+        .into_iter()
+        .find_map(non_western_tld)
+        .unwrap_or("uk")
+}
+
+/// A country whose usual code page is the one that Windows has for the first language of `tags`. That need not be the
+/// language's own country: for Poland, the detector expects ISO 8859-2.
+fn non_western_tld(tags: &str) -> Option<&'static str> {
+    Some(match tags.split(['-', ',', ';']).next()?.trim().to_ascii_lowercase().as_str() {
+        "cs" | "hr" | "hu" | "pl" | "ro" | "sk" | "sl" | "sq" => "cz",
+        "be" | "bg" | "kk" | "mk" | "ru" | "uk" => "ru",
+        "bs" | "sr" => "ba",
+        "et" | "lt" | "lv" => "lt",
+        "az" | "tr" => "tr",
+        "ar" | "fa" | "ur" => "sa",
+        "el" => "gr",
+        "he" => "il",
+        "ja" => "jp",
+        "ko" => "kr",
+        "th" => "th",
+        "vi" => "vn",
+        "zh" => "sg",
+        _ => return None,
+    })
+}
+
 /// The text with CR LF line ends, and whether its encoding is a guess.
-pub(super) fn decode(bytes: &[u8]) -> Result<(String, bool), Refusal> {
+pub(super) fn decode(bytes: &[u8], tld: &str) -> Result<(String, bool), Refusal> {
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(bytes, true);
     // A byte order mark overrides the guess.
-    let (text, encoding, _) = detector.guess(None, Utf8Detection::Allow).decode(bytes);
+    let (text, encoding, _) = detector.guess(Some(tld.as_bytes()), Utf8Detection::Allow).decode(bytes);
     // DOS ends a file with Ctrl-Z, and some exports pad it.
     let text = text.trim_end_matches(['\u{1a}', '\0']);
     let start = format!("{:.10}", text.trim_start()).to_ascii_lowercase();

@@ -276,7 +276,7 @@ fn random_tables_give_each_row_its_file() {
 #[ignore = "system, ci: slow"]
 fn fuzzing_tables() {
     let read = |bytes: &[u8]| {
-        let text = super::table_file::decode(bytes)
+        let text = super::table_file::decode(bytes, "uk")
             .map_or_else(|_| String::from_utf8_lossy(bytes).into(), |(text, _)| text);
         plan(&text, &[file("a", "a.pdf")]).map(drop)
     };

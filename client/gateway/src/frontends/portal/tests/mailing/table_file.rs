@@ -1,17 +1,21 @@
 //! A table that is loaded from a file.
 
-use encoding_rs::{WINDOWS_1250, WINDOWS_1251, WINDOWS_1252};
+use encoding_rs::{WINDOWS_1250, WINDOWS_1251, WINDOWS_1252, WINDOWS_1254};
 
 use super::super::fixture::{Browser, MULTIPART, Page, PortalGateway, multipart};
 use super::submit;
 
 /// Submits a new draft with this file and an earlier table.
 pub(super) async fn load(browser: &Browser, name: &str, content: &[u8]) -> Page {
+    load_with_headers(browser, name, content, &[MULTIPART]).await
+}
+
+async fn load_with_headers(browser: &Browser, name: &str, content: &[u8], headers: &[(&str, &str)]) -> Page {
     let fields = [("mailing", "1"), ("subject", "Rent"), ("text", "Hello"), ("table", "old@example.net")];
     let form = multipart(&fields, &[(name, "CONTENT")]).replace("\"files\"", "\"table_file\"");
     let (before, after) = form.split_once("CONTENT").unwrap();
     let body = [before.as_bytes(), content, after.as_bytes()].concat();
-    browser.request("POST", &browser.get("/new").await.path, &[MULTIPART], body.into()).await
+    browser.request("POST", &browser.get("/new").await.path, headers, body.into()).await
 }
 
 pub(super) fn letters(review: &Page) -> String {
@@ -45,11 +49,19 @@ async fn a_file_gives_the_same_as_pasting() {
 }
 
 #[tokio::test]
-async fn the_code_page_is_guessed() {
+async fn the_code_page_is_guessed_from_the_users_language() {
     let (_portal, anna) = PortalGateway::with_anna().await;
-    for (encoding, name) in [(WINDOWS_1250, "Michał Wałęsa"), (WINDOWS_1251, "Иван Петров")] {
+    for (languages, encoding, name) in [
+        ("", WINDOWS_1252, "Rent £120"),
+        ("en-GB,pl;q=0.5", WINDOWS_1252, "Rent £120"),
+        ("de-CH", WINDOWS_1252, "Jürgen Müller"),
+        ("pl-PL,en;q=0.5", WINDOWS_1250, "Michał Wałęsa"),
+        ("TR", WINDOWS_1254, "Ayşe Yıldız"),
+        ("en", WINDOWS_1251, "Иван Петров"),
+    ] {
         let table = format!("ben@example.net;{name}\r\n\u{1a}");
-        load(&anna, "a.txt", &encoding.encode(&table).0).await.expect(200, name);
+        let headers = [MULTIPART, ("accept-language", languages)];
+        load_with_headers(&anna, "a.txt", &encoding.encode(&table).0, &headers).await.expect(200, name);
     }
 }
 
