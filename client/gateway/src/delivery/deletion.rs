@@ -7,7 +7,7 @@ use digest_io::IoWrapper;
 use fairpost_mime::mime::FileList;
 use sha2::{Digest as _, Sha256};
 
-use crate::delivery::answer::sign_receipt_or_refusal::{self, DecryptMailError};
+use crate::delivery::accepted_letter::{self, DecryptMailError};
 use crate::delivery::evidence::{self, inbound};
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{Item, MailFile, MailRows, Reader};
@@ -69,7 +69,7 @@ pub(crate) async fn save_letter_hashes(gateway: &Gateway, exchange: &str) -> any
     let delivery = store.delivery_by_exchange(exchange).await?.filter(|delivery| delivery.token.is_some());
     let Some(delivery) = delivery.filter(|_| files.custody().received.is_some()) else { return Ok(()) };
     let Some(sealed) = files.read_intact(MailFile::Sealed).await? else { return Ok(()) };
-    let mut letter = match sign_receipt_or_refusal::open(gateway, &delivery, sealed).await {
+    let mut letter = match accepted_letter::open(gateway, &delivery, sealed).await {
         Ok(letter) => letter,
         // The recipient could not read such a letter either.
         Err(DecryptMailError::FileLost | DecryptMailError::Fraud) => return Ok(()),

@@ -2,6 +2,7 @@
 //!
 //! May use: `services`, `storage`, `config`, `model`, `common`.
 
+pub(crate) mod accepted_letter;
 pub(crate) mod answer;
 pub mod brand;
 pub mod certify_mail;

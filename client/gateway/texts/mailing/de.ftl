@@ -21,7 +21,8 @@ mailing-table-loaded =
     Eine aus einer Datei geladene Tabelle enthält auch die Zeilen, die in Ihrer Tabellenkalkulation weggefiltert oder
     ausgeblendet waren. Prüfen Sie, ob jede Zeile ein Schreiben erhalten soll.
 mailing-table-guessed =
-    Falls Umlaute oder Akzente falsch erscheinen, speichern Sie die Datei als „CSV UTF-8“ und laden Sie sie erneut.
+    Falls Umlaute oder Akzente falsch erscheinen, laden Sie die Arbeitsmappe selbst oder speichern Sie die Datei als
+    „CSV UTF-8“.
 mailing-table-unreadable =
     Diese Datei lässt sich nicht als Tabelle lesen. Öffnen Sie sie und speichern Sie sie ohne Kennwort als .xlsx
     oder .ods, oder kopieren Sie ihre Zellen und fügen Sie diese ein.

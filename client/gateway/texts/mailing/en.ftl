@@ -19,7 +19,7 @@ mailing-table-load = Load
 mailing-table-loaded =
     A table that is loaded from a file includes the rows that were filtered out or hidden in your spreadsheet. Check
     that every row is to get a letter.
-mailing-table-guessed = If accented letters look wrong, save the file as “CSV UTF-8” and load it again.
+mailing-table-guessed = If accented letters look wrong, load the workbook itself, or save the file as “CSV UTF-8”.
 mailing-table-unreadable =
     This file cannot be read as a table. Open it, and save it as .xlsx or .ods without a password, or copy and paste its
     cells.

@@ -20,7 +20,7 @@ mailing-table-load = Cargar
 mailing-table-loaded =
     Una tabla cargada desde un archivo incluye también las filas filtradas u ocultas en su hoja de cálculo. Compruebe
     que cada fila deba recibir una carta.
-mailing-table-guessed = Si los acentos se ven mal, guarde el archivo como «CSV UTF-8» y cárguelo de nuevo.
+mailing-table-guessed = Si los acentos se ven mal, cargue el propio libro o guarde el archivo como «CSV UTF-8».
 mailing-table-unreadable =
     Este archivo no se puede leer como tabla. Ábralo y guárdelo sin contraseña como .xlsx u .ods, o copie y pegue sus
     celdas.

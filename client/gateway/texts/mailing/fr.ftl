@@ -21,7 +21,7 @@ mailing-table-loaded =
     Un tableau chargé depuis un fichier contient aussi les lignes filtrées ou masquées dans votre tableur. Vérifiez que
     chaque ligne doit recevoir un courrier.
 mailing-table-guessed =
-    Si les accents s'affichent mal, enregistrez le fichier au format « CSV UTF-8 » et chargez-le à nouveau.
+    Si les accents s'affichent mal, chargez le classeur lui-même ou enregistrez le fichier au format « CSV UTF-8 ».
 mailing-table-unreadable =
     Ce fichier ne peut pas être lu comme tableau. Ouvrez-le et enregistrez-le sans mot de passe en .xlsx ou .ods, ou
     copiez et collez ses cellules.

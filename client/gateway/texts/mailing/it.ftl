@@ -19,7 +19,8 @@ mailing-table-load = Carica
 mailing-table-loaded =
     Una tabella caricata da un file contiene anche le righe filtrate o nascoste nel foglio di calcolo. Verifichi che
     ogni riga debba ricevere una lettera.
-mailing-table-guessed = Se le lettere accentate appaiono errate, salvi il file come «CSV UTF-8» e lo carichi di nuovo.
+mailing-table-guessed =
+    Se le lettere accentate appaiono errate, carichi la cartella di lavoro o salvi il file come «CSV UTF-8».
 mailing-table-unreadable =
     Questo file non può essere letto come tabella. Lo apra e lo salvi senza password come .xlsx o .ods, oppure copi e
     incolli le celle.

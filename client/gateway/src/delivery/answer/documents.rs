@@ -8,7 +8,8 @@
 use fairpost::{Proof, Spool, Verdict};
 
 use super::RecipientAgent;
-use super::sign_receipt_or_refusal::{self, DecryptMailError};
+use super::sign_receipt_or_refusal;
+use crate::delivery::accepted_letter::{self, DecryptMailError};
 use crate::delivery::evidence::{self, inbound};
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{MailFile, Reader};
@@ -42,10 +43,10 @@ pub(crate) async fn certificate(
     if !is_accepted {
         return inbound::write_without_content(gateway, files, &delivery.language, proof).await;
     }
-    let sealed = sign_receipt_or_refusal::sealed_file(files).await?;
+    let sealed = accepted_letter::sealed_file(files).await?;
     let plaintext = match evidence::can_embed(&sealed) {
         true => None,
-        false => Some(sign_receipt_or_refusal::open(gateway, delivery, sealed).await?),
+        false => Some(accepted_letter::open(gateway, delivery, sealed).await?),
     };
     evidence::inbound_certificate(gateway, files, &delivery.language, proof, plaintext).await
 }
@@ -96,8 +97,8 @@ pub(crate) async fn received_letter(
     files: &MailFiles,
 ) -> Result<Option<Spool>, DecryptMailError> {
     let Some(delivery) = readable_delivery(gateway, files).await? else { return Ok(None) };
-    let sealed = sign_receipt_or_refusal::sealed_file(files).await?;
-    sign_receipt_or_refusal::open(gateway, &delivery, sealed).await.map(Some)
+    let sealed = accepted_letter::sealed_file(files).await?;
+    accepted_letter::open(gateway, &delivery, sealed).await.map(Some)
 }
 
 /// The recipient's record, if the reader may get the letter, and the record has the token that decrypts it.

@@ -1,4 +1,4 @@
-//! Signs the recipient's receipt or refusal, submits it to the cluster, and opens the mail.
+//! Signs the recipient's receipt or refusal, submits it to the cluster, and proves its verdict.
 //!
 //! # Specification
 //!
@@ -13,30 +13,24 @@
 //!   twice, or again after a crash, signs the same receipt.
 //! - Nothing is signed before the cluster has answered a withdrawal that the sender or the support desk has asked for.
 //! - The verdict is stored as soon as it is known, even if the caller has disconnected.
-//! - With its token, a mail opens without the cluster and without a CA.
 
-use std::io::{BufWriter, Seek as _};
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use fairpost::client::{self, Reason};
 use fairpost::internal::authentication::Authentication;
 use fairpost::internal::confirmation;
-use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Spool, Verdict, ca};
-use fairpost_proto::mail_sealing;
-use fairpost_proto::threshold_signing::Token;
+use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Verdict, ca};
 use tokio::task::spawn_blocking;
 
 use super::RecipientAgent;
 use super::cluster_and_smtp_calls::{ClusterRequestError, RecipientRequest};
 use crate::common::metrics::{self, RecipientPageEvent};
-use crate::delivery::gateway::Gateway;
+use crate::delivery::accepted_letter::{DecryptMailError, parse_sealed_mail, sealed_file};
 use crate::delivery::queue::withdraw::{self, Withdrawal};
 use crate::model::custody::{MailFile, Reader};
 use crate::model::{DeliveryReport, MailForPickup, domain};
 use crate::services::user_certificate_ca;
-use crate::storage::files::SpooledBuffer;
-use crate::storage::store::mail_files::MailFiles;
 
 /// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more
 /// than any grace period.
@@ -71,19 +65,6 @@ pub(crate) enum AcceptOrDeclineResult {
     RecipientKeyNotHeld,
     /// The cluster can no longer decide the mail.
     Undecidable,
-}
-
-/// Why a mail that was accepted can't be shown.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DecryptMailError {
-    /// The sender has locked something other than what it signed.
-    #[error("the decrypted content differs from what the sender signed")]
-    Fraud,
-    /// The sealed mail is missing or damaged.
-    #[error("the encrypted mail is missing or damaged")]
-    FileLost,
-    #[error(transparent)]
-    Other(#[from] anyhow::Error),
 }
 
 /// Accepts or declines on behalf of the recipient, who has been authenticated.
@@ -257,14 +238,6 @@ pub(crate) async fn prove(agent: &RecipientAgent, delivery: &MailForPickup) -> a
     Ok(agent.backend.prove(&delivery.cluster, &identity, &mail).await?)
 }
 
-pub(crate) async fn sealed_file(files: &MailFiles) -> Result<SpooledBuffer, DecryptMailError> {
-    files.read_usable(MailFile::Sealed).await?.ok_or(DecryptMailError::FileLost)
-}
-
-async fn parse_sealed_mail(sealed_file: SpooledBuffer) -> anyhow::Result<SealedMail> {
-    spawn_blocking(|| SealedMail::read(sealed_file)).await?.context("cannot parse a stored encrypted mail")
-}
-
 /// The sealed mail, and the identity with which it was accepted.
 async fn load_mail_and_identity(
     agent: &RecipientAgent,
@@ -285,45 +258,4 @@ pub(crate) async fn prove_fraud(
     let (mail, identity) = load_mail_and_identity(agent, delivery).await?;
     let proof = agent.backend.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
-}
-
-/// Decrypts an accepted mail, and returns its exact content, positioned at its start.
-pub(crate) async fn open(
-    gateway: &Gateway,
-    delivery: &MailForPickup,
-    sealed: SpooledBuffer,
-) -> Result<Spool, DecryptMailError> {
-    let token =
-        delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;
-    let token =
-        Token::parse(token).context("cannot parse the mail's decryption token stored in the database")?;
-    let mail = parse_sealed_mail(sealed).await?;
-    let identity = match (mail.terms().recipient.key, &delivery.identity) {
-        // Under CMP1 the token alone decrypts, so any key will do.
-        (None, _) => Arc::new(Identity::generate(delivery.recipient.clone())),
-        (Some(_), Some(encrypted)) => Arc::new(
-            gateway.vault.decrypt_identity(encrypted).context("cannot decrypt a recipient's stored keys")?,
-        ),
-        (Some(key), None) => gateway
-            .customers
-            .stored_identity_with_key(&delivery.recipient, key)
-            .await?
-            .ok_or(DecryptMailError::FileLost)?,
-    };
-    let decryption_task = spawn_blocking(move || unlock(mail, &identity, &token));
-    decryption_task.await.context("the task that decrypts a mail failed")?
-}
-
-/// Decrypts the mail with the cluster's token. `Garbage` means that the content is not what the sender signed.
-fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, DecryptMailError> {
-    let lock =
-        mail.lock_for(identity.sealing_key()).context("cannot read the encrypted key of a stored mail")?;
-    let mut content = Spool::new().context("no temporary disk space for the mail")?;
-    match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
-        Ok(_) => {}
-        Err(mail_sealing::Error::Garbage(_)) => return Err(DecryptMailError::Fraud),
-        Err(error) => return Err(anyhow::Error::new(error).context("cannot decrypt a stored mail").into()),
-    }
-    content.rewind().context("cannot rewind the decrypted mail")?;
-    Ok(content)
 }

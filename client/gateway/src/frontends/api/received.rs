@@ -20,10 +20,9 @@ use super::error_response::{Code, Problem};
 use super::evidence::certificate_delayed;
 use super::paging::PageRequest;
 use super::{SharedApi, parse_query};
+use crate::delivery::accepted_letter::DecryptMailError;
 use crate::delivery::answer::cluster_and_smtp_calls::RecipientRequest;
-use crate::delivery::answer::sign_receipt_or_refusal::{
-    AcceptOrDeclineResult, Credentials, DecryptMailError, submit_answer,
-};
+use crate::delivery::answer::sign_receipt_or_refusal::{AcceptOrDeclineResult, Credentials, submit_answer};
 use crate::delivery::answer::{self, MailState, RecipientAgent, documents};
 use crate::frontends::http_transfer::download;
 use crate::model::custody::{MailFile, MailRows, Reader};

@@ -4,7 +4,8 @@ use axum::response::Response;
 
 use super::mail_access::{self, PROOF_FILE_NAME, ReadError, open, or_error_page};
 use super::request_context::MailPageContext;
-use crate::delivery::answer::sign_receipt_or_refusal::{self, DecryptMailError};
+use crate::delivery::accepted_letter::DecryptMailError;
+use crate::delivery::answer::sign_receipt_or_refusal;
 use crate::frontends::http_transfer::download;
 
 /// `GET /m/LINK/mail/proof`

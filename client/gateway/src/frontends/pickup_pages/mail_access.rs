@@ -12,7 +12,7 @@ use super::opened_mails::{self, OpenedMail};
 use super::parts::{notice_page, redirect, storage_error_page};
 use super::request_context::{MailPageContext, MailState};
 use super::{layout, second_factor};
-use crate::delivery::answer::sign_receipt_or_refusal::{self, DecryptMailError};
+use crate::delivery::accepted_letter::{self, DecryptMailError};
 use crate::frontends::http_transfer::download;
 
 pub(super) const PROOF_FILE_NAME: &str = "proof.cbor";
@@ -87,7 +87,7 @@ pub(super) async fn sealed_file(context: &MailPageContext) -> Result<Response, R
         MailState::Open => context.files.clone(),
         _ => context.recipient_files().await?.ok_or(ReadError::NoSession)?,
     };
-    let file = sign_receipt_or_refusal::sealed_file(&files).await.map_err(ReadError::Mail)?;
+    let file = accepted_letter::sealed_file(&files).await.map_err(ReadError::Mail)?;
     Ok(download(&context.headers, "message.fairpost", "application/octet-stream", file).await?)
 }
 

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::Pickup;
 use super::request_context::MailPageContext;
 use crate::common::i18n::LocalizedTexts;
-use crate::delivery::answer::sign_receipt_or_refusal::{self, DecryptMailError};
+use crate::delivery::accepted_letter::{self, DecryptMailError};
 use crate::model::MailForPickup;
 use crate::storage::store::mail_files::MailFiles;
 
@@ -136,14 +136,14 @@ async fn decrypt(
     delivery: &MailForPickup,
     texts: LocalizedTexts,
 ) -> Result<Arc<OpenedMail>, DecryptMailError> {
-    let sealed = sign_receipt_or_refusal::sealed_file(files).await?;
+    let sealed = accepted_letter::sealed_file(files).await?;
     let size = sealed.size().map_err(other_error)?;
     let _permit = if size >= MIN_BYTES_NEEDING_PERMIT {
         pickup.opened_mails.decryption_permits.acquire().await.ok()
     } else {
         None
     };
-    let content = sign_receipt_or_refusal::open(&pickup.gateway, delivery, sealed).await?;
+    let content = accepted_letter::open(&pickup.gateway, delivery, sealed).await?;
     let parse = move || {
         let content = TempFileRange::new(content)?;
         let structure = MailStructure::read(&content, &texts)?;
