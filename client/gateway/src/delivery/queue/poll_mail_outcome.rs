@@ -66,7 +66,10 @@ async fn poll_cluster(
         Some(_) => query.finalize(gateway, mail).await,
         None => {
             // Report a lost file. A bucket is not checked, since each poll would download the mail.
-            if state.has_pickup_page && !gateway.store.has_bucket() && is_file_lost(gateway, mail).await? {
+            if state.has_pickup_page
+                && !gateway.store.has_bucket()
+                && gateway.store.lacks_sealed_file(&mail.exchange).await?
+            {
                 let report = DeliveryReport::Blocked(Obstacle::File, String::new());
                 gateway.store.add_report(&mail.id, &report, None).await?;
             }
@@ -83,11 +86,6 @@ async fn poll_cluster(
             )))
         }
     }
-}
-
-async fn is_file_lost(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
-    let files = gateway.store.mail_files(&mail.exchange, Reader::Gateway).await?;
-    Ok(files.read_usable(MailFile::Sealed).await?.is_none())
 }
 
 /// Asks the cluster whether the mail has a verdict or will never get one. If so, a poll follows at once.

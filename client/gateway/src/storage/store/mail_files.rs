@@ -94,6 +94,11 @@ impl Store {
         Ok(MailFiles::new(self, exchange, custody, reader))
     }
 
+    /// Whether the sealed mail is missing or damaged. That discloses nothing, so it costs no query.
+    pub(crate) async fn lacks_sealed_file(&self, exchange: &str) -> anyhow::Result<bool> {
+        Ok(self.files.read_usable(&MailFile::Sealed.name(exchange)).await?.is_none())
+    }
+
     /// Whether the files are in a bucket, so that reading the start of one can cost as much as reading all of it.
     pub fn has_bucket(&self) -> bool {
         self.files.are_far()

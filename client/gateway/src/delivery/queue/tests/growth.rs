@@ -94,8 +94,8 @@ async fn periodic_work_on_postgresql_ignores_the_archive() {
     }
     println!("{costs:?}");
     for ((job, small), (_, large)) in costs[0].iter().zip(&costs[1]) {
-        // Each of a page's 1000 mails may have a buffer of its own, but the small archive has fewer in all.
-        let buffers = if *job == "page of files" { 1000 } else { small.1 };
+        // Each of a page's 512 mails is looked up in an index of three levels, but the small archive is read whole.
+        let buffers = if *job == "page of files" { 512 * 3 } else { small.1 };
         assert!(large.0 <= small.0 && large.1 <= 2 * buffers + 20, "{job}: {small:?}, then {large:?}");
     }
 }

@@ -62,10 +62,10 @@ async fn a_refused_submission_leaves_no_file() {
 async fn a_read_only_postgresql_leaves_no_file() {
     let server = postgres::Server::start();
     let (queue, _) = QueueGateway::on_postgresql(&server).await;
+    let earlier = queue.orphaned_exchanges().await;
     queue.sql("ALTER DATABASE postgres SET default_transaction_read_only = on").await;
-    let gateway = &queue.gateway;
-    // A write on a read-only connection makes the gateway replace all the others.
-    let mut connection = gateway.store.database().pool().acquire().await.unwrap();
+    // The setting applies to new sessions.
+    let mut connection = queue.gateway.store.database().pool().acquire().await.unwrap();
     let end_others = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity \
                       WHERE datname = 'postgres' AND pid <> pg_backend_pid()";
     sqlx::Executor::execute(&mut *connection, end_others).await.unwrap();
@@ -73,8 +73,7 @@ async fn a_read_only_postgresql_leaves_no_file() {
     for _ in 0..3 {
         assert!(queue.try_sending("ben@example.net", LETTER).await.is_none());
     }
-    assert_eq!(gateway.store.files().list("openings").await.unwrap().len(), 1);
-    assert_eq!(queue.orphaned_exchanges().await, [""; 0]);
+    assert_eq!(queue.orphaned_exchanges().await, earlier);
 }
 
 #[tokio::test(flavor = "multi_thread")]

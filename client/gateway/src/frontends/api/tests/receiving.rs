@@ -13,9 +13,9 @@ use crate::delivery::answer::cluster_and_smtp_calls::RecipientRequest;
 use crate::delivery::answer::sign_receipt_or_refusal::{Credentials, submit_answer};
 use crate::delivery::queue::cleanup::run_cleanup;
 use crate::delivery::received::enter_sent_mail;
-use crate::frontends::api::{keys, openapi, routes};
+use crate::frontends::api::{openapi, routes};
 use crate::model::custody::MailFile;
-use crate::model::{KeyPurpose, Mail, ReceivedMail, Stage, TimelineEventKind};
+use crate::model::{Mail, ReceivedMail, Stage, TimelineEventKind};
 use crate::testing::{address, postgres, stored_file};
 
 const CALLS: [(Method, &str); 5] = [
