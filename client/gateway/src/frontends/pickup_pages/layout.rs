@@ -97,17 +97,16 @@ fn render(
          button:not(.second,.final),.button:not(.second){{background:{color};color:{text_color};border-color:{color}}}\
          @media(prefers-color-scheme:dark){{button:not(.second,.final),.button:not(.second){{border-color:var(--ink)}}}}"
     );
-    let (viewport, style_source, letter_style) = match kind {
-        PageKind::Ordinary => ("width=device-width, initial-scale=1", style_hash(&style), ""),
-        // Without an initial scale, a phone scales a wide letter down to its screen.
-        PageKind::Letter => ("width=device-width", "'unsafe-inline'".to_owned(), LETTER_STYLE),
+    let (style_source, letter_style) = match kind {
+        PageKind::Ordinary => (style_hash(&style), ""),
+        PageKind::Letter => ("'unsafe-inline'".to_owned(), LETTER_STYLE),
     };
     let page = html! {
         (DOCTYPE)
         html lang=(texts.code()) {
             head {
                 meta charset="utf-8";
-                meta name="viewport" content=(viewport);
+                meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) }
                 style { (Html::from_already_escaped(style.clone())) (Html::from_already_escaped_const(letter_style)) }
             }
