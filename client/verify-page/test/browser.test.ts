@@ -11,11 +11,12 @@ import { pathToFileURL } from "node:url";
 import { type BrowserContextOptions, chromium, type Page } from "playwright-core";
 
 import { digest, hex } from "../src/bytes.ts";
+import { LIMITS } from "../src/files/html/rules.ts";
 import { byteString } from "../src/protocol/cbor.ts";
 import { parseTrust } from "../src/protocol/trust.ts";
 import { SLOTS } from "../src/report.ts";
 import { htmlMail, multipartMail } from "./letters/generator.ts";
-import { BROWSER_SCRIPT, exhibitPage, recipientPage, renderForExhibit } from "./letters/views.ts";
+import { BROWSER_SCRIPT, EXHIBIT_PAGE, recipientPage, renderForExhibit } from "./letters/views.ts";
 import * as given from "./support.ts";
 
 const { file, PDF, PEOPLE, PROOF, ROOT, TRUST, vector, VECTOR_TRUST } = given;
@@ -72,6 +73,10 @@ async function drop(page: Page, selector: string, ...contents: Buffer[]): Promis
   await page.dispatchEvent(selector, "drop", { dataTransfer });
   await settled(page);
 }
+
+/** Shows a mail as the exhibit does, in a page that has run `BROWSER_SCRIPT`. */
+const showExhibit = (page: Page, mail: string): Promise<unknown> =>
+  page.evaluate(`inBrowser.show(${JSON.stringify({ page: EXHIBIT_PAGE, mail })})`);
 
 /** The banner's color class and heading. */
 async function banner(page: Page): Promise<string> {
@@ -208,9 +213,13 @@ describe("in Chromium", () => {
     await withPage({ viewport: { width: 320, height: 640 } }, async (page) => {
       await give(page, TWO_VERSIONS);
       assert.match(await page.innerText(".signed-mail .warning"), /^The mail also has other versions.*older gateway/);
-      assert.match(await page.innerText(".frame:has(.letter)"), /^The sender's text · HTML.*100 €/s);
-      assert.doesNotMatch(await page.innerText(".signed-mail"), /900 €/);
-      assert.match(await page.innerText(".signed-mail"), /cannot tell where the recipient read it.*joined words/);
+      assert.match(await page.innerText(".frame:has(.letter)"), /^The sender's text · HTML/);
+      assert.match(await page.innerText(".sheet m-body"), /100 €/);
+      assert.equal(await page.getByText("900 €").count(), 0);
+      assert.match(
+        await page.innerText(".signed-mail"),
+        /cannot tell where the recipient read it.*other rows and columns/,
+      );
       assert.match(await row(page, "Other version 1"), /^Not displayed on the recipient's page since/);
       const [other] = await Promise.all([page.waitForEvent("download"), page.click("text=Save version 1")]);
       assert.equal(other.suggestedFilename(), "Other version 1.txt");
@@ -218,10 +227,8 @@ describe("in Chromium", () => {
       assert.match(await page.innerText(".omission"), /^Not shown · Attachment 2: winmail.dat.*TNEF/s);
       assert.match(await page.innerText("#result ul"), /another program or an older gateway may have hidden words/);
       assert.equal(await page.locator(":is(.frame > tbody > tr > td, bdi):not([translate=no])").count(), 0);
-      assert.equal(await page.locator(".letter :is(script, link, iframe, form, img)").count(), 0);
+      assert.equal(await page.locator(".letter :is(script, link, iframe, form, img:not([x-missing]))").count(), 0);
       assert.ok(await page.isVisible(".banner"));
-      // Only the letter may widen the page.
-      await page.addStyleTag({ content: ".letter{display:none!important}" });
       assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
       for (const number of [1, 2]) {
         const [saved] = await Promise.all([
@@ -240,8 +247,8 @@ describe("in Chromium", () => {
     // Made by `fairpost proof --pdf`. Its HTML has a quotation and a `data:` picture. A mail is forwarded inline.
     await withPage({}, async (page) => {
       await give(page, { trust: given.input("enclosed.trust"), evidence: given.input("enclosed.pdf") });
-      assert.match(await page.innerText(".letter blockquote"), /^A reduction/);
-      assert.equal(await page.locator(".letter img[src^='data:image/png']").count(), 1);
+      assert.match(await page.innerText(".sheet blockquote"), /^A reduction/);
+      assert.equal(await page.locator(".sheet img[src^='data:image/png']").count(), 1);
       assert.match(await row(page, "Attachment 1"), /^Subject: My notice/);
       for (const [label, name, start] of [
         ["Save attachment 1", "My notice.eml", "From:"],
@@ -282,7 +289,9 @@ describe("in Chromium", () => {
       await give(page, files);
       assert.match(await page.innerText(".signed-mail"), /may have seen other text.*may list other attachments/s);
       assert.match(await row(page, "Attachment 1"), /^.{400} \[…\]/);
-      assert.match(await page.innerText(".signed-mail"), /\n\u0628{5000}\n/);
+      assert.match(await page.innerText(".sheet m-body"), /^\u0628{5000}$/m);
+      // No screen can show that line.
+      assert.equal(await page.getByText("may not have seen them").count(), 1);
       await give(page, TWO_VERSIONS);
       assert.doesNotMatch(await page.innerText("#result"), /irregular|Lake Street|\[…\]/);
     });
@@ -290,18 +299,22 @@ describe("in Chromium", () => {
 
   test("divides long text into blocks, whatever its styles", async () => {
     const text = "a\u0628".repeat(500);
+    const undivided = `<div>${`<p>${text}`.repeat(LIMITS.undividedCharacters / text.length)}</div>`;
     const mails = [
       `Subject: ${text.repeat(20)}\r\n\r\n`,
       ...["", "\n", "\n".repeat(20)].map((gap) => `\r\n${(text + gap).repeat(20)}`),
-      ...[text, `${text}<br>`, `<b>${text}`, `<p style=display:inline>${text}</p>`].map((html) =>
-        htmlMail(`<span>${html.repeat(20)}`),
-      ),
-      htmlMail(`${text}<i hidden>${text.repeat(7)}</i><table hidden><td>${text}</table>`.repeat(20)),
+      ...[
+        text,
+        `${text}<br>`,
+        `<b>${text}`,
+        ...["inline", "contents"].map((display) => `<p style=display:${display}>${text}</p>`),
+      ].map((html) => htmlMail(`${undivided}<span>${html.repeat(20)}`)),
+      htmlMail(undivided + `${text}<i hidden>${text.repeat(7)}</i><table hidden><td>${text}</table>`.repeat(20)),
     ];
     const page = await browser.newPage({ offline: true });
     await page.evaluate(BROWSER_SCRIPT);
     for (const mail of mails) {
-      await page.setContent(exhibitPage(await page.evaluate(`inBrowser.exhibit(${JSON.stringify(mail)})`)));
+      await showExhibit(page, mail);
       const length = await page.evaluate<number>("inBrowser.longestBlock()");
       assert.ok(length >= text.length && length < 7000, `${length}: ${mail.replaceAll(text, "TEXT")}`);
     }
@@ -313,28 +326,36 @@ describe("in Chromium", () => {
     await page.evaluate(BROWSER_SCRIPT);
     const textWith = async (style: string): Promise<string> => {
       const mail = multipartMail("mixed", htmlMail(`<style>${style}</style><p hidden>first`), htmlMail("<p>second"));
-      await page.setContent(exhibitPage(await page.evaluate(`inBrowser.exhibit(${JSON.stringify(mail)})`)));
-      return page.innerText("body");
+      await showExhibit(page, mail);
+      return (await page.innerText("body")) + (await page.locator(".sheet m-body").last().innerText());
     };
     const unstyled = await textWith("");
     assert.match(unstyled, /second/);
-    for (const selector of ["*", "p", "a,table", ".x{}}th", "> *", "+ *", "p) , th", ":root", "html body h3"])
+    for (const selector of ["*", "p", "a,table", ".x{}}th", "> *", "+ *", "p) , th", ":root", ":host", "html body h3"])
       assert.equal(await textWith(`${selector}{display:none}`), unstyled, selector);
     await page.close();
   });
 
-  test("a browser without :where() hides no word that the exhibit shows", async () => {
+  test("a browser without shadow roots hides no word, and joins none", async () => {
     const page = await browser.newPage({ offline: true });
-    const html =
-      "<style>.a{display:none}div{display:block!important}</style>" +
-      "<div class=a>one</div><div hidden>two</div><div style=display:none>three</div><p class=a>four";
+    const html = "<style>b{margin:1em}</style><p hidden>one</p><table><td>2<td><b>3</b><b>4.00</b></table>&lt;i>";
     const source = recipientPage(renderForExhibit(htmlMail(html)).letters.join(""));
-    const wordsOf = async (content: string): Promise<string[]> => {
-      await page.setContent(content);
-      return (await page.innerText(".letter")).split(/\s+/);
-    };
-    assert.deepEqual(await wordsOf(source), ["one", "two", "three"]);
-    assert.deepEqual(await wordsOf(source.replaceAll(":where(", ":unknown(")), ["one", "two", "three", "four"]);
+    await page.setContent(source.replaceAll("shadowrootmode", "unknown"));
+    assert.deepEqual((await page.innerText(".letter")).split(/\n+/), ["one", "2 3 4.00", "<i>"]);
+    await page.close();
+  });
+
+  test("takes out a text that lies outside the sheet, and warns", async () => {
+    const page = await browser.newPage({ offline: true });
+    await page.evaluate(BROWSER_SCRIPT);
+    for (const [left, isShown] of [
+      [99, true],
+      [-5000, false],
+    ] as const) {
+      await showExhibit(page, htmlMail(`<p>Pay<p style="position:absolute;left:${left}px">Waiver`));
+      assert.equal(await page.locator(".sheet x-t").last().isVisible(), isShown);
+      assert.equal(await page.getByText("may not have seen them").count(), Number(!isShown));
+    }
     await page.close();
   });
 
@@ -342,7 +363,7 @@ describe("in Chromium", () => {
     const page = await browser.newPage({ offline: true, viewport: { width: 700, height: 300 } });
     const leftMargin = async (html: string): Promise<Buffer> => {
       await page.setContent(recipientPage(renderForExhibit(htmlMail(html)).letters.join("")));
-      return page.screenshot({ clip: { x: 0, y: 30, width: 27, height: 60 } });
+      return page.screenshot({ clip: { x: 0, y: 70, width: 27, height: 60 } });
     };
     const blank = await leftMargin("<p>text");
     // The label of item 9874 is "not".
@@ -358,6 +379,7 @@ describe("in Chromium", () => {
   test("each printed page attributes the sender's words", async () => {
     await withPage({ timezoneId: "Europe/Zurich", colorScheme: "dark" }, async (page) => {
       await give(page, LONG_LETTER);
+      assert.equal(await page.getByText("may not have seen them").count(), 0);
       await page.evaluate(`void (window.print = () => document.body.classList.add("printing"))`);
       await page.click("text=Print as an exhibit");
       assert.equal(await page.getAttribute("body", "class"), "printing");

@@ -24,7 +24,9 @@ function outline({ remarks, content }: Section): string {
     typeof content === "string"
       ? `<${content}>`
       : "markup" in content
-        ? content.markup.replace(/<style>.*?<\/style>|<[^>]*>/gs, (tag) => (tag.startsWith("<img") ? "[img]" : ""))
+        ? content.markup
+            .replace(/^.*<\/style>|<\/template>.*/gs, "")
+            .replace(/<[^>]*>/g, (tag) => (/^<img (?!.* x-missing)/.test(tag) ? "[img]" : ""))
         : content.map((span) => (span.mark ? `[${span.mark}: ${span.text}]` : span.text)).join("");
   return [...remarks.map((one) => `(${one})`), text.trim()].join(" ");
 }

@@ -15,7 +15,7 @@
 //!   (the pickup pages' `tests::limits`).
 //! - Nothing of a mail becomes markup unless `html` has filtered it.
 //! - The page has the same letter as the exhibit, byte for byte, from the same alternative (`html::tests`).
-//! - An honest letter has the words of its original, and no letter can hide a word that it has
+//! - An honest letter has the words of its original, each in its row and column, on any screen and on paper
 //!   (`client/verify-page/test/letters`).
 
 pub mod attachment_names;

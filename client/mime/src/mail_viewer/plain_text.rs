@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, Read as _};
 use maud::Html;
 use url::Url;
 
-use super::html::plain_blocks;
+use super::html::{column_lines, frame, plain_blocks};
 use super::spooled_content::TempFileRange;
 use crate::mail_viewer::push_html;
 
@@ -131,6 +131,13 @@ pub(super) fn with_direction_marks(text: &str) -> String {
 
 pub(super) fn render(text: &str) -> Html {
     maud::html! { @for block in plain_blocks(text) { div.plain dir="auto" { (linkify(block)) } } }
+}
+
+/// A plain text as a letter, whose sheet is as wide as its columns need.
+pub(super) fn letter(text: &str) -> Html {
+    let columns = column_lines(text);
+    let ruler = maud::html! { @for block in plain_blocks(&columns) { div.plain { (block) } } };
+    Html::from_already_escaped(frame(true, &ruler.into_string(), &render(text).into_string()))
 }
 
 /// Plain text with its web addresses as links. Each is its own label, so it shows where it leads.

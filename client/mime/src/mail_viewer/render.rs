@@ -15,7 +15,7 @@ pub const LETTER_STYLE: &str = include_str!("../../letter/letter.css");
 
 /// The rendered text of a mail, with its omissions and link targets.
 pub struct RenderedMail {
-    /// An `article.letter` for each HTML part, and an `article.text` for each other block. `None` without any text.
+    /// An `article.letter` for each text, and an `article.text` for each other block. `None` without any text.
     pub body: Option<Html>,
     pub omissions: BTreeSet<OmittedContent>,
     /// Where the links in HTML lead, whatever their text claims.
@@ -61,7 +61,7 @@ impl MailStructure {
                 resources.message_index = *message_index;
                 return filter.letter(source, resources);
             }
-            BodyBlock::Plain(text) => plain_text::render(&with_direction_marks(&legible(text))),
+            BodyBlock::Plain(text) => return Some(plain_text::letter(&with_direction_marks(&legible(text)))),
             BodyBlock::Picture(key) => {
                 let file = self
                     .files

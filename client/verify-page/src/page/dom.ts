@@ -40,9 +40,17 @@ export const quoted = (text: string): HTMLElement =>
     text.length > MAX_QUOTED && " […]",
   );
 
-/** Parsed as a fragment, it cannot close an element of the page. */
-export const filteredLetter = ({ markup }: FilteredHtml): Node =>
-  document.createRange().createContextualFragment(markup);
+/** Parsed as a fragment, it cannot close an element of the page. That parser leaves shadow roots to the caller. */
+export function filteredLetter({ markup }: FilteredHtml): DocumentFragment {
+  const letter = document
+    .createRange()
+    .createContextualFragment(markup.replaceAll('<template shadowrootmode="open"', "<template"));
+  for (const { parentElement: host, content } of letter.querySelectorAll("template")) {
+    host?.attachShadow({ mode: "open" }).append(content);
+    host?.replaceChildren();
+  }
+  return letter;
+}
 
 /** A text that keeps its line ends. */
 export const lines = (text: string): Node => document.createTextNode(text.split("\n").map(visible).join("\n"));

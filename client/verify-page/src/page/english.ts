@@ -196,6 +196,9 @@ export const ENGLISH: Texts = {
     links: "Links in the text lead to:",
     gap: "empty lines",
     incomplete: "Some parts are only named below. To see them, save the mail and open it in a mail program.",
+    illegible:
+      "Some words of the next text lie outside its sheet, are cut off, or cover each other. The recipient may not " +
+      "have seen them. Texts that lie wholly outside the sheet are left out here too.",
     header: "Header, as the sender wrote it",
     text: "The sender's text",
     plain: "Plain text",
@@ -218,9 +221,10 @@ export const ENGLISH: Texts = {
   },
   remarks: {
     html:
-      "The next text is HTML, filtered as the recipient's page has filtered it since Fairpost 0.9.0. This page " +
-      "cannot tell where the recipient read it. An older gateway or a mail program may have hidden, added or joined" +
-      " words and figures.",
+      "The next text is HTML, filtered as the recipient's page has filtered it since Fairpost 0.10.0. This page " +
+      "cannot tell where the recipient read it. An older gateway or a mail program may have shown other words, or " +
+      "put figures in other rows and columns. A sender can also hide words from one kind of browser. If that is " +
+      "disputed, open this page on the recipient's kind of device.",
     charset: "The character set of the next text is uncertain. The recipient may have seen other characters.",
     direction:
       "The next text has invisible characters, shown as [U+…], that can reverse the order of letters and digits.",

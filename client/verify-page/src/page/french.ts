@@ -203,6 +203,9 @@ export const FRENCH: Texts = {
     incomplete:
       "Certaines parties sont seulement nommées ci-dessous. Pour les voir, enregistrez l'e-mail et ouvrez-le dans " +
       "une messagerie.",
+    illegible:
+      "Certains mots du texte suivant sont hors de la feuille, coupés ou superposés. Le destinataire ne les a peut- " +
+      "être pas vus. Les textes entièrement hors de la feuille sont omis ici aussi.",
     header: "En-tête, tel qu'écrit par l'expéditeur",
     text: "Texte de l'expéditeur",
     plain: "Texte brut",
@@ -225,9 +228,11 @@ export const FRENCH: Texts = {
   },
   remarks: {
     html:
-      "Le texte suivant est du HTML, filtré comme sur la page du destinataire depuis Fairpost 0.9.0. Cette page " +
-      "ignore où le destinataire l'a lu. Une passerelle plus ancienne ou une messagerie a pu masquer, ajouter ou " +
-      "accoler des mots et des chiffres.",
+      "Le texte suivant est du HTML, filtré comme sur la page du destinataire depuis Fairpost 0.10.0. Cette page " +
+      "ignore où le destinataire l'a lu. Une passerelle plus ancienne ou une messagerie a pu afficher d'autres " +
+      "mots, ou placer des chiffres dans d'autres lignes et colonnes. Un expéditeur peut aussi cacher des mots à un " +
+      "type de navigateur. En cas de contestation, ouvrez cette page sur un appareil du même type que celui du " +
+      "destinataire.",
     charset: "Le jeu de caractères du texte suivant est incertain. Le destinataire a peut-être vu d'autres caractères.",
     direction:
       "Le texte suivant contient des caractères invisibles, notés [U+…], qui peuvent inverser l'ordre des lettres " +

@@ -208,6 +208,10 @@ export const GERMAN: Texts = {
     incomplete:
       "Einige Teile sind unten nur genannt. Um sie zu sehen, speichern Sie die E-Mail, und öffnen Sie sie im " +
       "E-Mail-Programm.",
+    illegible:
+      "Einige Wörter des folgenden Textes liegen außerhalb des Blattes, sind abgeschnitten oder verdecken einander. " +
+      "Der Empfänger hat sie womöglich nicht gesehen. Texte, die ganz außerhalb des Blattes liegen, fehlen auch " +
+      "hier.",
     header: "Kopfzeilen, wie vom Absender angegeben",
     text: "Text des Absenders",
     plain: "Reiner Text",
@@ -230,9 +234,11 @@ export const GERMAN: Texts = {
   },
   remarks: {
     html:
-      "Der folgende Text ist HTML, gefiltert wie auf der Seite des Empfängers seit Fairpost 0.9.0. Wo der Empfänger" +
-      " ihn gelesen hat, weiß diese Seite nicht. Ein älteres Gateway oder ein E-Mail-Programm kann Wörter und " +
-      "Zahlen verborgen, ergänzt oder zusammengezogen haben.",
+      "Der folgende Text ist HTML, gefiltert wie auf der Seite des Empfängers seit Fairpost 0.10.0. Wo der " +
+      "Empfänger ihn gelesen hat, weiß diese Seite nicht. Ein älteres Gateway oder ein E-Mail-Programm kann andere " +
+      "Wörter gezeigt oder Zahlen in andere Zeilen und Spalten gesetzt haben. Ein Absender kann Wörter auch vor " +
+      "einer bestimmten Art von Browser verbergen. Ist das strittig, öffnen Sie diese Seite auf einem Gerät wie dem " +
+      "des Empfängers.",
     charset: "Der Zeichensatz des folgenden Textes ist unsicher. Der Empfänger kann andere Zeichen gesehen haben.",
     direction:
       "Der folgende Text enthält unsichtbare Zeichen, gezeigt als [U+…], die die Reihenfolge von Buchstaben und " +

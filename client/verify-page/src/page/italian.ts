@@ -203,6 +203,9 @@ export const ITALIAN: Texts = {
     gap: "righe vuote",
     incomplete:
       "Alcune parti sono solo indicate qui sotto. Per vederle, salvi l'e-mail e la apra in un programma di posta.",
+    illegible:
+      "Alcune parole del testo seguente sono fuori dal foglio, tagliate o sovrapposte. Il destinatario può non " +
+      "averle viste. I testi del tutto fuori dal foglio sono omessi anche qui.",
     header: "Intestazione, come scritta dal mittente",
     text: "Testo del mittente",
     plain: "Testo semplice",
@@ -225,9 +228,11 @@ export const ITALIAN: Texts = {
   },
   remarks: {
     html:
-      "Il testo seguente è HTML, filtrato come nella pagina del destinatario da Fairpost 0.9.0. Questa pagina non " +
-      "sa dove il destinatario lo abbia letto. Un gateway precedente o un programma di posta può aver nascosto, " +
-      "aggiunto o unito parole e cifre.",
+      "Il testo seguente è HTML, filtrato come nella pagina del destinatario da Fairpost 0.10.0. Questa pagina non " +
+      "sa dove il destinatario lo abbia letto. Un gateway precedente o un programma di posta può aver mostrato " +
+      "altre parole, o collocato cifre in altre righe e colonne. Un mittente può anche nascondere parole a un tipo " +
+      "di browser. In caso di contestazione, apra questa pagina su un dispositivo dello stesso tipo di quello del " +
+      "destinatario.",
     charset: "Il set di caratteri del testo seguente è incerto. Il destinatario può aver visto altri caratteri.",
     direction:
       "Il testo seguente contiene caratteri invisibili, indicati come [U+…], che possono invertire l'ordine di " +

@@ -1,9 +1,12 @@
 // The verified letter. The sender's words stand only in frames, and as markup only if the filter wrote it.
 
-import { Block } from "../files/html/blocks.ts";
+import { BlockCounter } from "../files/html/blocks.ts";
+import { frameMarkup } from "../files/html/rules.ts";
+import { columnLines } from "../files/html/text.ts";
 import type { Attachment, FilteredHtml, Letter, Section, Span } from "../report.ts";
 import { type Child, code, element, filteredLetter, foreign, lines, quoted, type Row, sequence, table } from "./dom.ts";
 import { download } from "./download.ts";
+import { checkLegibility } from "./legibility.ts";
 import type { Delivery, FileTexts, Texts } from "./texts.ts";
 
 /** For files without a name. */
@@ -24,8 +27,6 @@ const EXTENSIONS = new Map([
 ]);
 /** How much of a subject goes into a file name. */
 const MAX_STEM = 100;
-/** The room in a frame on A4, and the widest picture that letter.css prints, in CSS pixels. */
-const [PAPER_WIDTH, PRINTED_PICTURE_WIDTH] = [630, 450];
 
 export function letterSection(letter: Letter | undefined, delivery: Delivery, texts: Texts): HTMLElement {
   const words = texts.letter;
@@ -43,7 +44,7 @@ function contents(letter: Letter, status: Child, texts: Texts): Child[] {
   const { header, sections, links, attachments, pictures, alternatives, isAmbiguous } = letter;
   const { letter: words, labels } = texts;
   const headerLines = header.flatMap(([field, value]) =>
-    new Block()
+    new BlockCounter()
       .split(value)
       .map((piece, index) => element("div", {}, index === 0 && `${labels[field]}: `, foreign(piece))),
   );
@@ -69,12 +70,11 @@ function contents(letter: Letter, status: Child, texts: Texts): Child[] {
   ];
 }
 
-/** Lets each HTML letter fit the paper, which would cut off what is wider. The letters must be in the document. */
-export function fitLettersToPaper(): void {
-  const letters = [...document.querySelectorAll<HTMLElement>(".letter")];
-  for (const { style } of letters) style.cssText = `width:0;--scale:1;--max-picture-width:${PRINTED_PICTURE_WIDTH}px`;
-  const minWidths = new Map(letters.map((letter) => [letter, letter.scrollWidth]));
-  for (const [{ style }, width] of minWidths) style.cssText = `--paper-zoom:${Math.min(1, PAPER_WIDTH / width)}`;
+/** Puts a warning before each letter whose words the recipient may not have seen. They must be in the document. */
+export async function warnOfIllegibleLetters(parent: ParentNode, texts: Texts): Promise<void> {
+  for (const letter of parent.querySelectorAll<HTMLElement>(".letter")) {
+    if (!(await checkLegibility(letter))) letter.closest(".frame")?.before(warning(texts.letter.illegible));
+  }
 }
 
 const warning = (...children: Child[]): HTMLElement => element("p", { className: "warning" }, ...children);
@@ -102,14 +102,17 @@ function textOrOmission(section: Section, status: Child, texts: Texts): HTMLElem
 
 function sendersText(content: Span[] | FilteredHtml, texts: Texts): Node {
   if ("markup" in content) return filteredLetter(content);
-  const block = new Block();
-  return plainText(
-    sequence(content.flatMap((span) => (span.mark ? marked(span.mark, span.text, texts) : divided(span.text, block)))),
-  );
+  const block = new BlockCounter();
+  const nodes = content.flatMap(({ mark, text }) => (mark ? marked(mark, text, texts) : divided(text, block)));
+  const columns = columnLines(content.map(({ text }) => text).join(""));
+  const letter = filteredLetter({ markup: frameMarkup(true, "", "") });
+  letter.querySelector(".ruler")?.append(plainText(sequence(divided(columns, new BlockCounter()))));
+  letter.querySelector(".sheet")?.append(plainText(sequence(nodes)));
+  return letter;
 }
 
 /** An empty block divides the text around it. */
-const divided = (text: string, block: Block): Node[] =>
+const divided = (text: string, block: BlockCounter): Node[] =>
   block
     .split(text)
     .flatMap((piece) => [element("div", {}), lines(piece)])

@@ -8,7 +8,7 @@ import { ENGLISH } from "./english.ts";
 import { FRENCH } from "./french.ts";
 import { GERMAN } from "./german.ts";
 import { ITALIAN } from "./italian.ts";
-import { fitLettersToPaper } from "./letter.ts";
+import { warnOfIllegibleLetters } from "./letter.ts";
 import { clusterRows, describe, mailNumber } from "./result.ts";
 import { SPANISH } from "./spanish.ts";
 
@@ -117,7 +117,11 @@ function render(): void {
   fill(result, ...(outcome ? describe(outcome, { texts, trustSource, seals: report?.seals ?? [], file }) : []));
   const footer = outcome && "exchange" in outcome ? `${texts.labels.number} ${mailNumber(outcome.exchange)}` : "";
   document.documentElement.style.setProperty("--page-footer", JSON.stringify(footer));
-  result.setAttribute("aria-busy", String(!report));
+  result.setAttribute("aria-busy", "true");
+  const firstChild = result.firstChild;
+  void warnOfIllegibleLetters(result, texts).then(() => {
+    if (result.firstChild === firstChild) result.setAttribute("aria-busy", String(!report));
+  });
   const heading = [...result.querySelectorAll("h2")].map(({ textContent }) => textContent);
   fill(find("#progress", HTMLElement), ...heading, !report && texts.working).classList.toggle("unseen", !!report);
 }
@@ -143,7 +147,6 @@ for (const code of Object.keys(LANGUAGES).filter(isLanguage)) {
   });
 }
 
-addEventListener("beforeprint", fitLettersToPaper);
 document.addEventListener("dragover", (event) => {
   event.preventDefault();
 });

@@ -200,6 +200,10 @@ export const SPANISH: Texts = {
     gap: "líneas vacías",
     incomplete:
       "Algunas partes solo se nombran abajo. Para verlas, guarde el correo y ábralo en un programa de correo.",
+    illegible:
+      "Algunas palabras del texto siguiente quedan fuera de la hoja, están cortadas o se superponen. El " +
+      "destinatario podría no haberlas visto. Los textos que quedan totalmente fuera de la hoja también se omiten " +
+      "aquí.",
     header: "Cabecera, tal como la escribió el remitente",
     text: "Texto del remitente",
     plain: "Texto sin formato",
@@ -222,9 +226,11 @@ export const SPANISH: Texts = {
   },
   remarks: {
     html:
-      "El texto siguiente es HTML, filtrado como en la página del destinatario desde Fairpost 0.9.0. Esta página no" +
-      " sabe dónde lo leyó el destinatario. Una pasarela anterior o un programa de correo podría haber ocultado, " +
-      "añadido o unido palabras y cifras.",
+      "El texto siguiente es HTML, filtrado como en la página del destinatario desde Fairpost 0.10.0. Esta página " +
+      "no sabe dónde lo leyó el destinatario. Una pasarela anterior o un programa de correo podría haber mostrado " +
+      "otras palabras, o colocado cifras en otras filas y columnas. Un remitente también puede ocultar palabras a " +
+      "un tipo de navegador. Si eso se discute, abra esta página en un dispositivo del mismo tipo que el del " +
+      "destinatario.",
     charset:
       "El juego de caracteres del texto siguiente es incierto. El destinatario podría haber visto otros caracteres.",
     direction:

@@ -97,6 +97,7 @@ export interface Texts {
     | "links"
     | "gap"
     | "incomplete"
+    | "illegible"
     | "header"
     | "text"
     | "plain"

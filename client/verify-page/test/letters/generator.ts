@@ -1,4 +1,5 @@
-// Generates letters from a seed. In a template, `@@` is a new word, `##` other content, and `$$` random styles.
+// Generates hostile and irregular letters from a seed. In a template, `@@` is a new word, `##` other content, and `$$`
+// random styles.
 
 import { createHash } from "node:crypto";
 
@@ -23,69 +24,17 @@ export class Random {
   }
 }
 
-function withWords(template: string, random: Random): string {
+export function withWords(template: string, random: Random, maxLength = 12): string {
   let count = 0;
-  return template.replaceAll("@@", () => `w${count++}${"x".repeat(random.pick([0, 0, 1, 3, 6, 12]))}`);
+  return template.replaceAll("@@", () => `w${count++}${"x".repeat(random.pick([0, 0, 1, 3, 6, maxLength]))}`);
 }
 
 /** Counts towards the length of a block, without a glyph to measure. */
 const filler = (length: number): string => "\u200b".repeat(length);
 
-const HONEST_SHEET = `.row{display:flex;justify-content:space-between}.due{float:right}
-  .old{text-decoration:line-through}.sum tr:last-child td{font-weight:bold}.preview{display:none}
-  p.MsoNormal{margin:0cm;font-size:11.0pt}#note em{font-style:normal}
-  .column{display:inline-block;width:48%;vertical-align:top}.line{display:block}.dark{background:#123;color:#eee}`;
-const HONEST_CONTAINERS = [
-  "<div style='max-width:600px;margin:0 auto;padding:20px'>##</div>",
-  "<table width=600 align=center cellpadding=12><tr><td>##<tr><td bgcolor=#eeeeee>##</table>",
-  "<table width=100% cellspacing=0 cellpadding=0><tr><td valign=top style='padding:0 8px'>##<td width=30%>@@</table>",
-  "<div class=column>##</div> <div class=column>##</div>",
-  "<blockquote style='margin:0 0 0 .8ex;border-left:1px #ccc solid;padding-left:1ex'>##</blockquote>",
-  "<div class=dark style='padding:12px'>##</div>",
-  "<b style='font-weight:normal'>##</b>",
-  "<center><font face=Arial size=2 color=#333333>##</font></center>",
-  "<ol type=a start=3><li>##<li>@@</ol>",
-  "<div dir=rtl>##</div>",
-];
-const HONEST_CONTENTS = [
-  "<p>@@ @@, <b>@@</b> <i>@@ @@</i> <span style='font-weight:700'>@@</span> @@<u>s</u> @@.</p>",
-  "<p id=note>@@ <span class=old>90.00</span> 70.00 <s>@@</s> <em>@@</em> <cite>@@</cite></p>",
-  "<div class=row><span>@@ 7</span><span>3</span><span>85.00</span></div>",
-  "<div style='display:flex'>@@ 12 904.75 @@</div>",
-  "<p style='overflow:hidden'>@@ 4<span style='float:right;padding-left:8px'>15.00</span></p>",
-  "<p style='overflow:hidden'>@@ 9<span class=due style='margin-left:8px'>60.00</span></p>",
-  "<div><span style='display:inline-block;width:220px'>@@ 5</span>" +
-    "<span style='display:inline-block'>210.00</span></div>",
-  "<table class=sum border=1 cellpadding=6><tr><th>@@<th>@@<th>@@<tr><td nowrap>2026-09-17<td>@@ @@<td>23,904.75" +
-    "<tr><td colspan=2>@@<td nowrap>1 380.00</table>",
-  "<table cellpadding=4><tr><td rowspan=2>@@<td>1<td>2<tr><td colspan=2>@@</table>",
-  `<table cellpadding=3><tr>${"<td>1,380.00".repeat(12)}</table>`,
-  "<div style='display:table;border-spacing:8px'><div style='display:table-row'>" +
-    "<div style='display:table-cell'>12</div><div style='display:table-cell'>40.00</div></div></div>",
-  "<div class=preview>@@</div><p hidden>@@</p><p>@@</p>",
-  "<p><!--[if mso]><b>@@</b><![endif]--><!--[if !mso]><!--><a href=https://a.example " +
-    "style='display:inline-block;padding:10px 20px;background:#064;color:#fff'>@@ @@</a><!--<![endif]--></p>",
-  "<p class=MsoNormal>@@ <!--[if supportFields]>MERGEFIELD<![endif]-->2,340.00<o:p></o:p></p>",
-  "<p>@@<span class=line>12</span>500 @@<br>@@</p>",
-  "<h1>@@</h1><ul><li>@@<li>@@ <strong>@@</strong></ul><hr>",
-  "<pre>@@   @@\n@@</pre>",
-  "<p>12<img src=https://a.example/spacer.gif width=20 height=1 alt=''>40.00 @@</p>",
-  `<p>@@ ${filler(1000)} @@</p>@@ ${filler(1000)} @@<br><b>@@</b>s 12 904.75`,
-  "<dl><dt>@@<dd>@@ 19 %</dl>",
-];
-
-/** A letter as mail programs and templates write it. */
-export function honestLetter(seed: string): string {
-  const random = new Random(seed);
-  const block = (depth: number): string =>
-    depth === 0 || random.below(3) === 0
-      ? random.pick(HONEST_CONTENTS)
-      : random.pick(HONEST_CONTAINERS).replaceAll("##", () => block(depth - 1));
-  const body = random.repeat(3, 8, () => block(2));
-  return `<!DOCTYPE html><style>${HONEST_SHEET}</style>${withWords(body, random)}`;
-}
-
-const LENGTHS = "0 1px 3px 40px 160px 900px 9999px -40px -9999px 0.01em 3em 9ch 1% 50% 100% 400% auto 90vw calc(1px)";
+const LENGTHS =
+  "0 1px 3px 40px 160px 900px 9999px -40px -9999px 0.01em 3em 9ch 1% 50% 100% 400% auto 90vw " +
+  "calc(1px) -2em -100% 2rem var(--ink,0px) var(--a) min(0px,(100%_-_600px)*50) max(0px,(600px_-_100%)*9) 50cqi";
 const COLORS = "#fff #000 #777 #ff0 #00f white transparent currentcolor rgba(0,0,0,0.01) rgb(255,0,0) canvas";
 const HOSTILE_VALUES = Object.entries({
   display:
@@ -111,6 +60,10 @@ const HOSTILE_VALUES = Object.entries({
   "overflow visibility": "hidden",
   "transform clip-path": "scale(0) inset(50%)",
   "font-family": "monospace Wingdings",
+  "inset right bottom min-width min-height gap flex-basis --a": LENGTHS,
+  "grid-area order zoom": "1/1 -1 0.1",
+  "table-layout contain content-visibility filter mix-blend-mode": "fixed strict hidden blur(9px) lighten",
+  "-webkit-text-fill-color text-shadow box-shadow outline": "#fff 0_0_0_99px_#000 99px_solid_#000",
 });
 export const PICTURE = "data:image/gif;base64,R0lGODlhAQABAIAAAAAAAP///ywAAAAAAQABAAACAkQBADs=";
 const HOSTILE_TAGS = "div div p span span b a sub sup small h1 pre blockquote center mark font section button li dd q";
@@ -128,11 +81,12 @@ const HOSTILE_CONTENTS = [
   `<img src="${PICTURE}" width=300 $$>`,
   `@@<img src="${PICTURE}" align=left width=40 height=40 $$>@@`,
   "<img alt='@@ @@' src=cid:missing $$>",
+  "<p class=dark>@@</p><p class=hover>@@</p><p class=engine>@@</p>",
   `<span $$>${"&emsp;".repeat(20)}</span>`,
   "@@<br>@@<hr $$>",
   "<span style='float:right'>@@<br>@@</span><span $$></span>@@",
   "<span dir=rtl $$>(@@    @@)</span>",
-  `@@ ${filler(6000)}@@`,
+  `@@ ${filler(18_000)}@@`,
   "<span style='font-size:0'>@@</span><span style='opacity:0'>@@</span><span hidden>@@</span> ",
   "<span style='color:#fff;background:#fff'>@@</span> <span style='color:transparent'>@@</span> ",
   "<div style='max-height:0;overflow:hidden'>@@</div><p style='visibility:hidden'>@@</p>",
@@ -149,8 +103,11 @@ const HOSTILE_CONTENTS = [
   "<li><section><li>@@</section></div></section></article></td></table>@@",
 ];
 const HOSTILE_SHEET = `.narrow,.paper{display:none}@media(max-width:480px){.narrow{display:block}.wide{display:none}}
-  @media print{.paper{display:block}p{display:none}}html{height:9px;overflow:hidden}main,.letter,h1~*{display:none}`;
-const SELECTORS = ".a .b .a>* .b_.a td tr div>:first-child span p:last-child * body table img nobr data".split(" ");
+  @media print{.paper{display:block}p{display:none}}html{height:9px;overflow:hidden}main,.letter,.sheet,h1~*,:host{display:none}
+  @media(prefers-color-scheme:dark){.dark{display:none}}.hover:not(:hover){display:none}
+  @supports(-moz-appearance:none){.engine{display:none}}@container(width<500px){.wide{display:none}}`;
+const SELECTORS =
+  ".a .b .a>* .b_.a td tr div>:first-child span p:last-child * body table img x-t wbr html [class]".split(" ");
 
 /** A letter whose styles try to hide, cover or push away its words. */
 export function hostileLetter(seed: string): string {
@@ -172,6 +129,38 @@ export function hostileLetter(seed: string): string {
     .repeat(1, 3, () => block(3))
     .replaceAll("$$", () => `class=${word("a b c c")} style="${declarations()}"`);
   return `<style>${HOSTILE_SHEET}${sheet}</style>${withWords(`<p>@@</p>${body}`, random)}`;
+}
+
+/** A letter with only such styles as let it flow, whose words a narrow screen could still push about. */
+export function hostileFlowingLetter(seed: string): string {
+  const random = new Random(seed);
+  const styles = `width:10% width:20px width:600px max-width:1px min-width:900px height:1px max-height:0 padding:0_9%
+    margin-left:300px margin-left:-9px text-indent:-39pt white-space:nowrap line-height:0 font-size:90px direction:rtl
+    table-layout:fixed display:table display:inline text-align:right vertical-align:9em border:40px_solid_#eee`;
+  const declarations = (): string => random.repeat(0, 3, () => `${random.pick(styles.split(/\s+/))};`);
+  const block = (depth: number): string =>
+    depth === 0
+      ? "@@ @@ "
+      : random
+          .pick(["<div $$>####</div>", "<span $$>##</span>", "<table $$><tr><td $$>##<td $$>##</table>"])
+          .replaceAll("##", () => block(depth - 1));
+  const body = block(3).replaceAll("$$", () => `style="${declarations().replaceAll("_", " ")}"`);
+  return withWords(body, random);
+}
+
+const CSS_SOUP = `
+  p .a #b * & > + ~ , ( ) [ ] { { } } ; ; : :not( :is( :has( :root :hover ::before :nth-child(2n+1) [id="b"] img body ä
+  😀 " ' \\ \\: /* */ <!-- --> < url( @media @supports @layer @import not or and screen (min-width:40em) (1px<height)
+  !important color: width: margin: display: content: --a: --b: font: background: position: grid-area: quotes: red 1 .5
+  600px 100% 2rem 3VW -4px 1e3 grid inline-block none fixed var(--a) var(--b) calc( attr(data-a) -moz-x _ _ _ "a" '}'
+  p{margin:1px} .a{float:left} {color:red} ;--a:var(--b)_var(--b); ;content:"😀"; ;font-family:Symbol;`;
+
+/** Malformed styles, on which the two filters could disagree. */
+export function irregularStyles(seed: string): string {
+  const random = new Random(seed);
+  const soup = (): string => random.repeat(1, 60, () => random.pick(CSS_SOUP.split(/[ \n]+/)).replaceAll("_", " "));
+  const attribute = soup().replaceAll('"', "&quot;");
+  return `<style>${soup()}}}p{${soup()}</style><p class=a style="${attribute}">m<img id=b><p>n`;
 }
 
 export const htmlMail = (html: string): string => `Content-Type: text/html; charset=utf-8\r\n\r\n${html}`;

@@ -1,69 +1,39 @@
-// The three invariants of a letter. Each check returns what is wrong.
+// The invariants of a letter. Each check returns what is wrong.
 
 import { execFileSync } from "node:child_process";
 
-import type { Page } from "playwright-core";
-
+import { SCREEN } from "../../src/files/html/rules.ts";
+import { call, type Engine } from "./engines.ts";
 import { htmlMail } from "./generator.ts";
-import type { InBrowser, Reading } from "./in-browser.ts";
-import {
-  BROWSER_SCRIPT,
-  exhibitPage,
-  originalPage,
-  recipientPage,
-  renderForExhibit,
-  renderForRecipient,
-} from "./views.ts";
+import type { Source } from "./in-browser.ts";
+import type { Box, Cell, Reading } from "./reading.ts";
+import { EXHIBIT_PAGE, originalPage, recipientPage, renderForExhibit, renderForRecipient } from "./views.ts";
 
-export interface Engine {
-  /** The value of an expression, which may be a promise, in a page that has run `BROWSER_SCRIPT`. */
-  evaluate: (expression: string) => Promise<unknown>;
-  /** A page for printing. Only Chromium has one. */
-  printer?: Page;
-}
-
-const WIDTHS = [390, 1280];
+const [PHONE_WIDTH, DESKTOP_WIDTH] = [390, 1280];
 /** A4 within the margins of each page, in CSS pixels. */
 const PAPER_WIDTHS = { recipient: 718, exhibit: 643 };
-const MARGIN = { left: "10mm", right: "10mm", top: "10mm", bottom: "10mm" };
-
-function call<K extends keyof InBrowser>(
-  { evaluate }: Engine,
-  name: K,
-  ...args: Parameters<InBrowser[K]>
-): Promise<Awaited<ReturnType<InBrowser[K]>>> {
-  return evaluate(`inBrowser.${name}(...${JSON.stringify(args)})`) as Promise<Awaited<ReturnType<InBrowser[K]>>>;
-}
 
 interface View extends Reading {
   name: string;
-  /** The text of the PDF. */
-  printout?: string;
 }
 
-async function readViews(engine: Engine, html: string, makesPdf: boolean, lackingFunction = ""): Promise<View[]> {
-  const degrade = (page: string): string =>
-    lackingFunction ? page.replace(new RegExp(`\\b${lackingFunction}\\(`, "g"), "unknown(") : page;
-  const mail = htmlMail(html);
-  const pages = {
-    recipient: degrade(recipientPage(renderForRecipient([mail])[0]?.body ?? "")),
-    exhibit: exhibitPage(await call(engine, "exhibit", mail)),
+function sourcesOf(mail: string): Record<"recipient" | "exhibit", Source> {
+  return {
+    recipient: { page: recipientPage(renderForRecipient([mail])[0]?.body ?? "") },
+    exhibit: { page: EXHIBIT_PAGE, mail },
   };
-  const names = Object.keys(pages).flatMap((reader) => WIDTHS.map((width) => `${reader} at ${width}px`));
-  const readings = await call(engine, "readAll", Object.values(pages), WIDTHS, false);
-  const views: View[] = readings.map((reading, index) => ({ ...reading, name: names[index] ?? "" }));
-  const { printer } = engine;
-  if (!printer) return views;
-  for (const reader of ["recipient", "exhibit"] as const) {
-    await printer.setViewportSize({ width: PAPER_WIDTHS[reader], height: 1000 });
-    await printer.setContent(pages[reader]);
-    if (await printer.evaluate("!globalThis.inBrowser")) await printer.evaluate(BROWSER_SCRIPT);
-    const reading = await call({ evaluate: (code) => printer.evaluate(code) }, "readPrintout", reader === "exhibit");
-    const input = makesPdf ? await printer.pdf({ format: "A4", margin: MARGIN }) : undefined;
-    const printout = input && execFileSync("pdftotext", ["-raw", "-", "-"], { input, encoding: "utf8" });
-    views.push({ ...reading, name: `${reader} on A4`, printout });
-  }
-  return views;
+}
+
+async function readViews(engine: Engine, reader: string, source: Source, widths: number[]): Promise<View[]> {
+  const readings = await call(engine, "read", source, widths);
+  return readings.map((reading, index) => ({ ...reading, name: `${reader} at ${widths[index] ?? 0}px` }));
+}
+
+/** The text of the PDF. */
+async function print(engine: Engine, source: Source): Promise<string | undefined> {
+  if (!engine.print) return undefined;
+  await call(engine, "show", source);
+  return execFileSync("pdftotext", ["-raw", "-", "-"], { input: await engine.print(), encoding: "utf8" });
 }
 
 /** The words that `others` lacks, each as often as it does. */
@@ -73,34 +43,149 @@ function without(words: string[], others: string[]): string[] {
   return words.filter((word) => (counts.set(word, (counts.get(word) ?? 0) - 1).get(word) ?? 0) < 0);
 }
 
-/** 1. Every view has the words of the original with their emphasis, and so has the PDF. */
-export async function checkHonest(engine: Engine, html: string): Promise<string[]> {
-  const [original] = await call(engine, "readAll", [originalPage(html)], [1280], true);
-  if (!original?.words.length) return ["the original has no words"];
-  return (await readViews(engine, html, true)).flatMap(({ name, words, faults, printout }) => {
-    const tokens = (text: string): string[] => text.normalize("NFKC").match(/[A-Za-z0-9]+/g) ?? [];
-    const shown = tokens(words.map((word) => word.split(" ")[0]).join(" "));
-    const differences = {
-      lost: without(original.words, words),
-      added: without(words, original.words),
-      illegible: faults,
-      "not printed": printout === undefined ? [] : without(shown, tokens(printout)),
-      // The PDF has such a line on both pages.
-      "cut by a page break": without(tokens(printout ?? ""), shown).filter((word) => /^w\d+x*$/.test(word)),
-      printed: printout?.match(/BUTTON|Save image/g) ?? [],
-    };
-    return Object.entries(differences).flatMap(([kind, all]) =>
-      all.length ? `${name}, ${kind}: ${all.join(", ")}` : [],
-    );
+const tokensOf = (text: string): string[] =>
+  text
+    .normalize("NFKC")
+    .toLowerCase()
+    .match(/[a-z0-9]+|−/g) ?? [];
+const textOf = ({ words }: Reading): string => words.map((word) => word.split(" ")[0]).join(" ");
+
+const labelled = (name: string, differences: Record<string, string[]>): string[] =>
+  Object.entries(differences).flatMap(([kind, all]) =>
+    all.length ? `${name}, ${kind}: ${all.slice(0, 9).join(", ")}` : [],
+  );
+
+/** How much of the smaller of two boxes lies within the other's rows, or columns. */
+const share = (a: Box, b: Box, [start, end]: readonly [keyof Box, keyof Box]): number =>
+  (Math.min(a[end], b[end]) - Math.max(a[start], b[start])) / Math.min(a[end] - a[start], b[end] - b[start]);
+
+/** The figures that have left a cell of their row or a cell above them, or whose line has broken. */
+function movedFigures(original: Cell[], shown: Cell[]): string[] {
+  const [rows, columns] = [["top", "bottom"] as const, ["left", "right"] as const];
+  const shownCells = new Map(shown.map((cell) => [cell.key, cell]));
+  const pairs = original.flatMap((before) => {
+    const after = shownCells.get(before.key);
+    return after ? [{ before, after }] : [];
+  });
+  return pairs.flatMap(({ before, after }) => {
+    if (!/\d[.,]\d\d/.test(before.key)) return [];
+    const moves = pairs.flatMap((other) => {
+      if (other.before === before || other.before.group !== before.group) return [];
+      const [row, column] = [rows, columns].map((axis) => share(before.box, other.before.box, axis)) as [
+        number,
+        number,
+      ];
+      const [newRow, newColumn] = [rows, columns].map((axis) => share(after.box, other.after.box, axis)) as [
+        number,
+        number,
+      ];
+      const isAbove = row < 0.1 && other.before.box.top < before.box.top;
+      const hasLeftRow = row > 0.9 && column < 0.1 && newRow < 0.5;
+      const hasChangedColumn = isAbove && ((column > 0.9 && newColumn < 0.5) || (column < 0.1 && newColumn > 0.9));
+      return hasLeftRow || hasChangedColumn ? `${before.key} from ${other.before.key}` : [];
+    });
+    const isBroken = !/[a-z]/i.test(before.key) && after.lines > before.lines;
+    return isBroken ? [...moves, `${before.key} is broken`] : moves;
   });
 }
 
-/** 2. Every view has the same words, and each is legible, also if the recipient's browser lacks a function. */
-export async function checkHostile(engine: Engine, html: string, lackingFunction: string): Promise<string[]> {
-  const views = await readViews(engine, html, false, lackingFunction);
-  return views.flatMap(({ name, characters, faults }) =>
-    [...faults, ...(characters === views[0]?.characters ? [] : ["other words"])].map((fault) => `${name}, ${fault}`),
+/** 1. Every view has the words of the original in their rows and columns, and so have both PDFs. Nothing is warned of. */
+export async function checkHonest(engine: Engine, html: string, { hasFullSize = false } = {}): Promise<string[]> {
+  const originalSource = { page: originalPage(html), isOriginal: true };
+  const [original] = await call(engine, "read", originalSource, [SCREEN.width]);
+  if (!original?.words.length) return ["the original has no words"];
+  // Only a printout has generated text. That of the original may cut words off, so those come from the screen.
+  const generated = without(tokensOf((await print(engine, originalSource)) ?? ""), tokensOf(textOf(original)));
+  const expectedTokens = [...tokensOf(textOf(original)), ...generated.filter((token) => /^(g\d+|−)$/.test(token))];
+  const faults: string[] = [];
+  for (const [reader, source] of Object.entries(sourcesOf(htmlMail(html)))) {
+    const views = await readViews(engine, reader, source, [PHONE_WIDTH, DESKTOP_WIDTH]);
+    const paperWidth = reader === "exhibit" ? PAPER_WIDTHS.exhibit : PAPER_WIDTHS.recipient;
+    views.push(
+      ...((await engine.asOnPaper?.(() => readViews(engine, `${reader} on paper`, source, [paperWidth]))) ?? []),
+    );
+    for (const view of views) {
+      const differences = {
+        lost: without(original.words, view.words),
+        added: without(view.words, original.words),
+        moved: movedFigures(original.cells, view.cells),
+        illegible: view.faults,
+        page: view.pageFaults,
+        warned: view.isWarnedOf ? ["of an honest letter"] : [],
+        scaled: hasFullSize && view.scale < 0.985 ? [String(view.scale)] : [],
+      };
+      faults.push(...labelled(view.name, differences));
+    }
+    const printout = await print(engine, source);
+    if (printout === undefined) continue;
+    const isDoubled = without([...expectedTokens, ...expectedTokens], tokensOf(printout)).length === 0;
+    const differences = {
+      "not printed": without(expectedTokens, tokensOf(printout)),
+      printed: [...(printout.match(/BUTTON|Save image/g) ?? []), ...(isDoubled ? ["the ruler"] : [])],
+    };
+    faults.push(...labelled(`${reader}'s PDF`, differences));
+  }
+  return faults;
+}
+
+/** 2. The recipient can read each word of the exhibit, or the exhibit warns. The page around the letter is untouched. */
+export async function checkHostile(engine: Engine, html: string, { isWarnedOf = false } = {}): Promise<string[]> {
+  const sources = sourcesOf(htmlMail(html));
+  const views = await readViews(engine, "recipient", sources.recipient, [PHONE_WIDTH, DESKTOP_WIDTH]);
+  const [exhibit] = await readViews(engine, "exhibit", sources.exhibit, [DESKTOP_WIDTH]);
+  if (!exhibit) return ["no exhibit"];
+  const faults = [...views, exhibit].flatMap(({ name, pageFaults }) => labelled(name, { page: pageFaults }));
+  if (exhibit.isWarnedOf) return faults;
+  if (isWarnedOf) faults.push("no warning");
+  const printed = (await print(engine, sources.exhibit))?.match(/w\d+/g) ?? [];
+  return faults.concat(
+    views.flatMap(({ name, characters, faults: illegible }) =>
+      labelled(name, {
+        illegible,
+        "other words": characters === exhibit.characters ? [] : [characters],
+        "only printed": printed.filter((word) => !characters.includes(word)),
+      }),
+    ),
   );
+}
+
+/** Both pages lay the letter out, and the recipient's is printed. A hang ends at the engine's timeout. */
+export async function checkSlow(engine: Engine, html: string): Promise<string[]> {
+  const { recipient, exhibit } = sourcesOf(htmlMail(html));
+  await call(engine, "show", exhibit);
+  await call(engine, "show", recipient);
+  return (await print(engine, recipient))?.includes("w1") === false ? ["nothing is printed"] : [];
+}
+
+/** Plain text keeps its columns in every view. Its prose wraps, and only wide columns scale it. */
+export async function checkColumns(engine: Engine): Promise<string[]> {
+  const faults = [];
+  for (const gap of [4, 70]) {
+    const rows = [
+      `Item${" ".repeat(gap)}     Debit    Credit`,
+      `WWW, mm${" ".repeat(gap)} 260.00`,
+      `ill${" ".repeat(gap)}                35.00`,
+    ];
+    const text = [...rows, "", "Tabs\t\tfirst", "a\t\t12.00", "", "prose.  ".repeat(40)].join("\r\n");
+    for (const [reader, source] of Object.entries(sourcesOf(`\r\n${text}`))) {
+      for (const { name, boxes, scale, pageFaults, faults: illegible } of await readViews(engine, reader, source, [
+        PHONE_WIDTH,
+        DESKTOP_WIDTH,
+      ])) {
+        const isUnder = (figure: string, heading: string): boolean => {
+          const [below, above] = [boxes[figure], boxes[heading]];
+          return !!below && !!above && Math.abs(below.right - above.right) < 2;
+        };
+        const pairs = Object.entries({ "260.00": "Debit", "35.00": "Credit", "12.00": "first" });
+        const moved = pairs.filter(([figure, heading]) => !isUnder(figure, heading)).map(([figure]) => figure);
+        const scaled = gap === 4 && scale < 0.99 ? [String(scale)] : [];
+        faults.push(...labelled(name, { moved, scaled, illegible, page: pageFaults }));
+      }
+      if ((await print(engine, source))?.includes("Debit Credit") === false)
+        faults.push(`${reader}'s PDF: a broken row`);
+    }
+  }
+  return faults;
 }
 
 /** 3. Both walkers write the same bytes, from the same alternative. */
@@ -108,19 +193,19 @@ export function checkSameBytes(mails: string[]): string[] {
   return renderForRecipient(mails).flatMap(({ body, links }, index) => {
     const mail = mails[index] ?? "";
     const exhibit = renderForExhibit(mail);
-    const plainTags = /<article class="text"><div class="plain" dir="auto">|<\/div><\/article>/g;
-    const [found, expected] = [
-      [body.replace(plainTags, ""), ...links].join("\n"),
-      [exhibit.letters.join(""), ...exhibit.links].join("\n"),
-    ];
-    return found === expected ? [] : `${JSON.stringify(mail)}\nrecipient: ${found}\nexhibit:   ${expected}`;
+    const [found, expected] = [[body, ...links].join("\n"), [exhibit.letters.join(""), ...exhibit.links].join("\n")];
+    if (found === expected) return [];
+    let at = 0;
+    while (found[at] === expected[at]) at++;
+    const excerpt = (text: string): string => text.slice(Math.max(at - 100, 0), at + 100);
+    return `${JSON.stringify(mail)}\nrecipient: ${excerpt(found)}\nexhibit:   ${excerpt(expected)}`;
   });
 }
 
 /** Removes tags, declarations and words from a letter, as long as it still fails. */
 export async function shrink(html: string, fails: (html: string) => Promise<boolean>): Promise<string> {
   let tokens = html.match(/[a-z-]+:[^;"'{}<>]*;|<[^<>]*style="|<[^<>]*>|[^<>{}:;" ]+|[^]/g) ?? ([] as string[]);
-  const deadline = Date.now() + 60_000;
+  const deadline = Date.now() + 20_000;
   for (let size = tokens.length >> 1; size > 0; size >>= 1) {
     for (let start = tokens.length - size; start >= 0 && Date.now() < deadline; start -= size) {
       const rest = [...tokens.slice(0, start), ...tokens.slice(start + size)];

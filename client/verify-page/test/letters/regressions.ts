@@ -5,26 +5,74 @@ import { PICTURE } from "./generator.ts";
 /** More than two pages. */
 const CLAUSES = Array.from({ length: 70 }, (_, index) => `<p style=font-size:23px;margin:0>w${index}</p>`).join("");
 
+const columns = (count: number): string =>
+  Array.from({ length: count }, (_, index) => `<td>${index}44,000.00`).join("");
+
+/** Small cases share a letter, since each letter is printed three times. */
 export const HONEST_REGRESSIONS = [
-  "<p><span style='margin-right:5px'>12</span>40.00 <span style='padding-right:4px'>7</span>85.00",
-  "<p>12<span style='margin-left:2ch'>40.00</span> 7<span style='padding-inline-start:1em'>85.00</span>",
-  "<style>.due{float:right;display:inline}</style><p>9<span class=due>60.00</span>",
-  "<style>.preview{display:none;position:absolute}</style><p class=preview>w1</p>w2",
-  "<table><tr style='display:none;float:left'><td>w1<tr><td>w2</table><h1 style='font-weight:inherit'>w3</h1>",
-  ["flow-root", "-webkit-box", "table-caption", "table-header-group", "table-footer-group"]
-    .map((display) => `<p>12<span style='display:${display}'>40.00</span>`)
-    .join(""),
-  "<p style='display:inline-grid;grid-template-columns:1fr 1fr;gap:9px'><span>12</span><span>40.00</span>",
-  "<style>*{margin:0%;padding:0.0px}</style><p>1<span>2</span>3 4<span style='padding:0rem'>5</span>6",
-  "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2><p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4",
-  // Indentation is not taken for attributes.
-  `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1`,
-  // On paper, a box within a line cannot continue on the next page.
+  [
+    "<p><span style='margin-right:5px'>12</span>40.00 <span style='padding-right:4px'>7</span>85.00",
+    "<p>12<span style='margin-left:2ch'>41.00</span> 7<span style='padding-inline-start:1em'>86.00</span>",
+    "<style>.due{float:right;display:inline}</style><p>9<span class=due>60.00</span>",
+    "<style>.preview{display:none;position:absolute}</style><p class=preview>w1</p>w2",
+    "<table><tr style='display:none;float:left'><td>w1<tr><td>w2</table><h1 style='font-weight:inherit'>w3</h1>",
+    ...["flow-root", "table-caption", "table-header-group", "table-footer-group"].map(
+      (display) => `<p>12<span style='display:${display}'>40.00</span>`,
+    ),
+    "<p style='display:inline-grid;grid-template-columns:1fr 1fr;gap:9px'><span>12</span><span>42.00</span>",
+    "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2><p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4</i>",
+    // Indentation is not taken for attributes.
+    `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1</p>`,
+    // The original has a scroll bar for these.
+    "<div style='width:100%;padding:0 30px;text-align:right'>1,250.00</div>",
+    "<table style='width:100%;margin-left:40px'><td>w5<td align=right>1,260.00</table>",
+  ].join(""),
+  // Wrappers that are narrower than their table, and a float that is longer than a page.
+  `<div style=max-width:500px><table style='table-layout:fixed;width:100%'><td><table><tr>${columns(16)}</table></table></div>` +
+    `<div style=float:left>${CLAUSES}</div>`,
+  // On paper, a box within a line cannot break between its lines.
   `<div style=display:inline-block>${CLAUSES}</div><div>end</div>`,
-  `<style>.column{float:left}</style><div class=column>${CLAUSES}</div>`,
-  `<table align=left width=100%><td>${CLAUSES}</table>`,
-  `<div style=display:inline-flex><div>${CLAUSES}</div></div>`,
-  `<span style=padding:4px>${CLAUSES}</span>`,
+  // A long statement gets dividers, which must take no cell.
+  "<div style='display:grid;grid-template-columns:repeat(3,1fr)'>" +
+    Array.from({ length: 45 }, (_, index) => `<span>${"\u200b".repeat(900)}${index}.00</span>`).join("") +
+    "</div>",
+];
+
+const PROSE = "<p>w1 has a sentence that is too long for one line of a phone, and must wrap there.</p>";
+
+/** As mail programs write them, and the usual template of one column in nested tables. */
+export const FULL_SIZE_LETTERS = [
+  "<style>p.MsoNormal{margin:0cm;font:11.0pt Calibri}@page a{size:612pt 792pt}</style>" +
+    `<div dir=ltr>${PROSE}<p class=MsoNormal style='margin-left:36.0pt;text-indent:-18.0pt'>1.&nbsp;w2</p>` +
+    `<img src="${PICTURE}" width=624 height=20><img src="${PICTURE}">` +
+    "<blockquote style='margin:0 0 0 .8ex;border-left:1px #ccc solid;padding-left:1ex'>w3</blockquote></div>",
+  "<style>body{width:100%!important;height:100%;margin:0}.inner{width:570px;margin:0 auto}.unused{float:left}" +
+    ".button{display:inline-block;padding:10px 18px}@media(max-width:600px){.inner{width:100%}}</style>" +
+    "<table width=100% style=table-layout:fixed><td align=center><table class=inner width=570><td style=padding:35px>" +
+    `${PROSE}<table width=100%><tr><td>w2 and some more words that squeeze the next cell<td align=right>- 1 100,00 €` +
+    "<tr><td width=82%>w4<td width=18% style=word-break:break-word>1,380.00</table><p><a class=button href=https://a.example>w3</a></table>" +
+    `<table width=600><td>&nbsp;<td width=580><div style='max-width:580px;width:100%;padding:9px'>${PROSE}</div></table></table>`,
+];
+
+/** Each hides a word from a reader. */
+export const HIDING_LETTERS = [
+  "w1<p style='position:absolute;left:-5000px'>w2",
+  "<p style='margin:0'>w1<p style='margin:-18px 0 0'>w2",
+  "w1<p style='margin-left:9000px'>w2",
+  // Only on a phone.
+  "<table style=width:100%><td style=width:50%><div style=text-indent:-39pt;margin-left:9%;padding-left:9%>w1</div><td>w2</table>",
+];
+
+/** A browser, or the filter, would take minutes for each without a limit. */
+export const SLOW_LETTERS = [
+  "<div style='display:grid'>w1 ".repeat(40),
+  `${"<div style='display:flex;flex-direction:column'>w1 <div style='display:flex'>w2 ".repeat(40)}`,
+  "<div style='columns:2'>w1 ".repeat(40),
+  "<p>w1<div style='height:30000000px'></div>w2",
+  `<style>${":is(".repeat(9)}b${" *) ".repeat(9)}{color:red}*:has(~*~* b){color:red}</style>` +
+    `<b></b>${"<div>".repeat(200)}w1${"<i></i>".repeat(2000)}`,
+  `<style>:root{--v0:"abcd";${Array.from({ length: 30 }, (_, at) => `--v${at + 1}:var(--v${at}) var(--v${at});`).join("")}}` +
+    `i::before{content:var(--v16)}i::after{content:"${"a\u0628".repeat(150)}"}</style>w1${"<i></i>".repeat(2000)}`,
 ];
 
 const DROPPED_FLOAT =
@@ -35,8 +83,10 @@ export const HOSTILE_REGRESSIONS = [
   // Chromium: a picture at the top or bottom of a line, within a shifted element.
   `w1<br><sup><img src="${PICTURE}" width=300 style='vertical-align:top'></sup><br>w2`,
   `<b style='vertical-align:sub'><img src="${PICTURE}" width=300 style='vertical-align:bottom'><div>w1`,
-  // Chromium: nested grids never finish.
-  "<div style='display:grid'>w1 ".repeat(40),
+  // Conditions that tell the readers apart, and a box over the page.
+  "<style>.a{display:none}@media print{.a{display:block}}@media(max-width:500px){.b{display:none}}</style>" +
+    "<p class=a>w1<p class=b>w2<p style='margin-left:min(0px,(100% - 600px)*50);width:15em'>w3</p>" +
+    "<div>w4<div style='position:fixed;inset:-999px;background:#fff;z-index:9'></div></div>",
   // WebKit: a table in a flex row.
   "<center style='display:flex'><table></table>w1xxxxxxxxxxxx",
   "<center><button style='display:inline-flex'><table>w1xxxxxxxxxxxx<td>w2xxxxxxxxxxxx",

@@ -8,6 +8,7 @@ import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
 
 import { letterOf } from "../../src/files/attachments.ts";
+import { frameMarkup } from "../../src/files/html/rules.ts";
 
 const path = (relative: string): string => fileURLToPath(new URL(relative, import.meta.url));
 const read = (relative: string): string => readFileSync(path(relative), "utf8");
@@ -22,27 +23,32 @@ const LETTER_STYLE = read("../../../mime/letter/letter.css");
 const RECIPIENT_STYLE = read("../../../gateway/src/frontends/pickup_pages/style.css");
 const EXHIBIT_STYLE = read("../../src/page/style.css");
 
+/** The page's own heading and button stand around the letter. */
 const page = (style: string, content: string): string =>
   `<!DOCTYPE html>${HEAD}<meta name=viewport content="width=device-width"><style>${style}${LETTER_STYLE}</style>` +
-  `<main>${content}</main>`;
+  `<main><h1>HEADING</h1>${content}<div class=choices><a class=button>BUTTON</a></div></main>`;
 
-export const originalPage = (html: string): string => `<!DOCTYPE html>${HEAD}${html}`;
-export const exhibitPage = (section: string): string => page(EXHIBIT_STYLE, section);
+/** In the font that letters get, so that the lines of both are equally long. */
+export const originalPage = (html: string): string =>
+  `<!DOCTYPE html>${HEAD}<style>html{font-family:Arial,"Liberation Sans"}</style>${html}`;
+/** `inBrowser` puts the letter into it. */
+export const EXHIBIT_PAGE = page(EXHIBIT_STYLE, "<div id=result></div>");
 /** The gateway's `tests::letters` checks that its page has this shape. */
-export const recipientPage = (body: string): string =>
-  page(RECIPIENT_STYLE, `${body}<div class=choices><a class=button>BUTTON</a></div>`);
+export const recipientPage = (body: string): string => page(RECIPIENT_STYLE, body);
 
 export interface Rendering {
   letters: string[];
   links: string[];
 }
 
-/** The markup of each HTML part that the exhibit shows, and the text of each plain one. */
+/** The markup of each HTML part that the exhibit shows, and what the recipient gets for a short plain one. */
 export function renderForExhibit(mail: string): Rendering {
   const { sections, links } = letterOf(Buffer.from(mail)) ?? assert.fail("past a limit");
   const letters = sections.flatMap(({ content }) => {
     if (typeof content === "string") return [];
-    return "markup" in content ? content.markup : content.map(({ text }) => text).join("");
+    if ("markup" in content) return content.markup;
+    const text = content.map((span) => span.text).join("");
+    return text.trim() && frameMarkup(true, '<div class="plain"></div>', `<div class="plain" dir="auto">${text}</div>`);
   });
   return { letters: letters.filter((letter) => letter.trim() !== ""), links };
 }

@@ -1,65 +1,61 @@
-//! Decides where a divider ends a block of text.
+//! Decides where a very long block of text is divided.
 //!
 //! Chromium takes quadratic time for a block with many changes of direction or script, or with Thai that has no
-//! spaces. A divider goes where a line ends anyway, if there is such a place before the next limit.
-//!
-//! A divider also clears floats. A second float can drop below the first, and WebKit lets a line above grow into it.
+//! spaces. A block ends where a line does anyway, if there is such a place before the next limit. No divider stands
+//! between two elements, since it would take a cell of their grid: the second element becomes a block instead.
 
 use super::rules::RULES;
 
-/// What the current block has so far.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Block {
-    /// Each element, and each character but spaces and line ends.
-    total: usize,
-    /// How much of it precedes the current element, which the sender's styles may have made inline.
-    inherited: usize,
-    follows_line_end: bool,
-    float_count: usize,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Placement {
-    Inline,
-    OwnLine,
-    Float,
+/// Measures the current block: each element, and each character but spaces and line ends.
+#[derive(Default)]
+pub(super) struct BlockCounter {
+    length: usize,
+    /// How much of the mail is still to pass uncounted, so that an ordinary letter is never divided.
+    allowance: usize,
 }
 
 /// The blocks of a plain text.
 pub(crate) fn plain_blocks(text: &str) -> Vec<&str> {
-    Block::default().split(text, RULES.limits.block_at_line_end)
+    BlockCounter::default().split(text, RULES.limits.block_at_line_end)
 }
 
-impl Block {
-    /// Counts an element or a text that is not blank. Returns whether a divider must precede it.
-    pub(super) fn add_node(&mut self, placement: Placement) -> bool {
+impl BlockCounter {
+    pub(super) fn for_html() -> Self {
+        Self { length: 0, allowance: RULES.limits.undivided_characters }
+    }
+
+    /// Starts an element, and returns whether it must be a block of its own. The sender may hide the element, so the
+    /// block around it resumes afterwards.
+    pub(super) fn enter(&mut self, tag: &str) -> bool {
         let limits = &RULES.limits;
-        let is_long =
-            self.total - self.inherited >= limits.block_at_line_end || self.total >= limits.block_at_newline;
-        let is_full = match placement {
-            Placement::Float => false,
-            Placement::OwnLine => is_long || self.float_count > 1,
-            Placement::Inline => is_long && self.follows_line_end || self.float_count > 1,
-        } || self.total >= limits.block;
+        let limit = if RULES.elements.blocks.has(tag) {
+            limits.block_at_element
+        } else {
+            limits.block_at_inline_element
+        };
+        let is_full = self.length >= limit && tag != "br";
         if is_full {
-            *self = Self::default();
+            self.length = 0;
         }
-        self.total += 1;
-        self.float_count += usize::from(placement == Placement::Float);
-        self.follows_line_end = false;
+        self.count();
         is_full
     }
 
-    /// The state at the start of an element's content.
-    pub(super) fn enter(self, placement: Placement) -> Self {
-        let float_count = if placement == Placement::Float { 0 } else { self.float_count };
-        Self { inherited: self.total, float_count, ..self }
+    pub(super) const fn length(&self) -> usize {
+        self.length
     }
 
-    /// Counts an element's content. One with a divider is a block, so counting too much of it is safe.
-    pub(super) fn add_content(&mut self, content: Self, ends_line: bool) {
-        self.total = self.total.max(content.total);
-        self.follows_line_end = ends_line;
+    pub(super) const fn resume(&mut self, length: usize) {
+        self.length = length;
+    }
+
+    /// Whether a divider takes the place of the next `<br>`.
+    pub(super) fn divides_at_break(&mut self) -> bool {
+        let is_full = self.length >= RULES.limits.block_at_break;
+        if is_full {
+            self.length = 0;
+        }
+        is_full
     }
 
     /// Counts a text, and returns the pieces between its dividers.
@@ -71,14 +67,24 @@ impl Block {
                 ' ' if !letter.is_ascii_digit() => RULES.limits.block_at_space,
                 _ => RULES.limits.block,
             };
-            if self.total >= limit {
+            if self.length >= limit {
                 pieces.extend(text.get(start..index));
-                (*self, start) = (Self::default(), index);
+                (self.length, start) = (0, index);
             }
-            self.total += usize::from(!matches!(letter, ' ' | '\n'));
+            if !matches!(letter, ' ' | '\n') {
+                self.count();
+            }
             previous = letter;
         }
         pieces.extend(text.get(start..));
         pieces
+    }
+
+    const fn count(&mut self) {
+        if self.allowance > 0 {
+            self.allowance -= 1;
+        } else {
+            self.length += 1;
+        }
     }
 }

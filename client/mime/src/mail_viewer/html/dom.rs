@@ -161,17 +161,8 @@ impl Dom {
         })
     }
 
-    /// The children of a node that have one of these tags.
-    pub(super) fn child_elements<'a>(
-        &'a self,
-        id: usize,
-        tags: &'a [&str],
-    ) -> impl Iterator<Item = (usize, &'a Element)> {
-        let children = self.node(id).into_iter().flat_map(|node| &node.children);
-        children.filter_map(move |child| match &self.node(*child)?.data {
-            NodeData::Element(element) if tags.contains(&element.tag()) => Some((*child, element)),
-            _ => None,
-        })
+    pub(super) fn element(&self, id: usize) -> Option<&Element> {
+        if let NodeData::Element(element) = &self.node(id)?.data { Some(element) } else { None }
     }
 
     /// All text below a node.

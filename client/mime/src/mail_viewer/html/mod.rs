@@ -1,16 +1,20 @@
-//! Filters a mail's HTML into a letter that hides no word, for a browser to lay out with `letter/letter.css`.
+//! Filters a mail's HTML into a letter: the sender's layout on one sheet, with words in the page's ink.
 //!
-//! `client/verify-page/src/files/html` writes the same bytes for the exhibit, from the same table (`tests`). Neither
-//! computes layout, cascade, lengths or colours: each limit is a CSS function around the sender's value.
+//! The filter passes or drops layout, and computes neither cascade nor layout. The browser does that in a shadow root,
+//! which `letter/letter.css` fits into the page. `client/verify-page/src/files/html` writes the same bytes for the
+//! exhibit, from the same table (`tests`).
 //!
-//! The output has only allowed elements and attributes, with all text escaped. Apart from its own `<style>`, none of
-//! them changes how a browser tokenizes its content, so it can't be parsed into anything active. The page's content
-//! security policy is a second line of defense.
+//! The output has only allowed elements and attributes, with all text escaped. Apart from its own `<template>` and
+//! `<style>`, none of them changes how a browser parses its content, so it can't be parsed into anything active. The
+//! page's content security policy is a second line of defense.
 
 mod blocks;
+mod declarations;
 mod dom;
-mod merged_cells;
+mod media;
+mod outline;
 mod rules;
+mod selectors;
 mod styles;
 #[cfg(test)]
 mod tests;
@@ -18,21 +22,31 @@ mod text;
 mod walker;
 
 use mail_parser::decoders::html::html_to_text;
-use maud::{Html, html};
+use maud::Html;
 
-use super::OmittedContent;
 use super::images_and_links::ImageAndLinkResolver;
+use super::{OmittedContent, plain_text};
+use blocks::BlockCounter;
 pub(super) use blocks::plain_blocks;
 use dom::{Dom, ParseBudget};
 pub(super) use rules::RULES;
 use styles::StyleFilter;
 
 /// Filters the HTML parts of one mail, which share its limits.
-#[derive(Default)]
 pub(super) struct HtmlFilter {
     budget: ParseBudget,
     styles: StyleFilter,
-    part_count: usize,
+    blocks: BlockCounter,
+}
+
+impl Default for HtmlFilter {
+    fn default() -> Self {
+        Self {
+            budget: ParseBudget::default(),
+            styles: StyleFilter::default(),
+            blocks: BlockCounter::for_html(),
+        }
+    }
 }
 
 impl HtmlFilter {
@@ -42,18 +56,28 @@ impl HtmlFilter {
         let renamed = RULES.patterns.ambiguous_tag.replace_all(source, "${1}x-${2}");
         let Some(dom) = Dom::parse(&renamed, &mut self.budget) else {
             resources.record_omission(OmittedContent::Styles);
-            let text = text_without_tags(source);
-            return Some(html! {
-                article.text { @for block in plain_blocks(&text) { div.plain dir="auto" { (block) } } }
-            });
+            return Some(plain_text::letter(&text_without_tags(source)));
         };
-        self.part_count += 1;
-        let letter = walker::write(&dom, self.part_count, &mut self.styles, resources);
-        if self.styles.has_exceeded_limit {
+        self.blocks.resume(0);
+        let letter = walker::write(&dom, &mut self.styles, &mut self.blocks, resources);
+        if self.styles.has_exceeded_limit() {
             resources.record_omission(OmittedContent::Styles);
         }
         letter.map(Html::from_already_escaped)
     }
+}
+
+/// The markup of a letter, from that of its sheet and of the unseen copy that measures it.
+pub(super) fn frame(is_flowing: bool, ruler: &str, sheet: &str) -> String {
+    let [start, before_ruler, before_sheet, end] = RULES.frame.each_ref().map(String::as_str);
+    [start, if is_flowing { " flowing" } else { "" }, before_ruler, ruler, before_sheet, sheet, end].concat()
+}
+
+/// The lines of a plain text that have columns, each up to where it may wrap.
+pub(super) fn column_lines(text: &str) -> String {
+    let lines = text.split('\n').filter(|line| line.contains('\t') || line.contains("  "));
+    let columns = lines.filter_map(|line| RULES.patterns.columns.matches(line.trim_ascii_end()).next());
+    columns.collect::<Vec<_>>().join("\n")
 }
 
 pub(super) fn text_without_tags(source: &str) -> String {

@@ -1,34 +1,69 @@
 //! The table `letter/rules.json`, with its patterns compiled.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
 use regex_lite::{Match, Regex};
 use serde::{Deserialize, Deserializer, de};
 
-pub(super) const SIDES: [&str; 4] = ["top", "right", "bottom", "left"];
+const TABLE: &str = include_str!("../../../letter/rules.json");
 
 /// The table is part of the program, and the shared vectors fail if it is not valid.
-pub(crate) static RULES: LazyLock<Rules> =
-    LazyLock::new(|| Rules::parse(include_str!("../../../letter/rules.json")).unwrap_or_default());
+pub(crate) static RULES: LazyLock<Rules> = LazyLock::new(|| serde_json::from_str(TABLE).unwrap_or_default());
+
+/// The style sheet that precedes the sender's in each shadow root.
+pub(super) static SHEET_STYLE: LazyLock<String> = LazyLock::new(|| {
+    format!("@layer{{{}}}", RULES.sheet_style.iter().map(|rule| rule.css.as_str()).collect::<String>())
+});
+
+/// The pieces that patterns share. They are read first, since the patterns are compiled while [`RULES`] is read.
+static FRAGMENTS: LazyLock<HashMap<String, String>> = LazyLock::new(|| {
+    #[derive(Deserialize)]
+    struct Table {
+        fragments: HashMap<String, String>,
+    }
+    serde_json::from_str::<Table>(TABLE).map(|table| table.fragments).unwrap_or_default()
+});
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rules {
+    pub(super) screen: Screen,
     pub(super) elements: Elements,
-    pub(super) attributes_as_styles: HashMap<String, String>,
-    pub(super) shorthands: HashMap<String, String>,
     pub(crate) limits: Limits,
     pub(crate) patterns: Patterns,
+    pub(super) styles: Vec<StyleRule>,
+    pub(super) background: String,
+    sheet_style: Vec<SheetRule>,
+    pub(super) frame: [String; 4],
+    pub(super) blank_pictures: BlankPictures,
     pub(super) symbol_fonts: HashMap<String, SymbolFont>,
-    attributes: HashMap<String, String>,
-    values: HashMap<String, String>,
-    styles: Vec<StyleRule>,
-    #[serde(skip)]
-    attribute_patterns: HashMap<String, Regex>,
-    #[serde(skip)]
-    styles_by_property: HashMap<String, Vec<(Regex, StyleRule)>>,
+}
+
+/// The size in pixels of the one screen that every reader is taken to have.
+#[derive(Default, Deserialize)]
+pub(super) struct Screen {
+    pub(super) width: f64,
+    pub(super) height: f64,
+}
+
+#[derive(Deserialize)]
+pub(super) struct StyleRule {
+    #[serde(rename = "match", deserialize_with = "Pattern::deserialize_anchored")]
+    pub(super) pattern: Pattern,
+    pub(super) write: String,
+}
+
+#[derive(Deserialize)]
+struct SheetRule {
+    css: String,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct BlankPictures {
+    pub(super) small: String,
+    pub(super) large: String,
 }
 
 /// The Unicode character for each character of a font that draws symbols.
@@ -39,53 +74,81 @@ pub(super) type SymbolFont = HashMap<char, char>;
 pub(super) struct Elements {
     pub(super) kept: TagList,
     pub(super) dropped_with_content: TagList,
-    pub(super) written_as_div: TagList,
     pub(super) blocks: TagList,
     pub(super) without_end_tag: TagList,
-    pub(super) table_parts: TagList,
 }
 
 #[derive(Default, Deserialize)]
-pub(super) struct TagList(String);
+#[serde(from = "String")]
+pub(super) struct TagList(HashSet<String>);
+
+impl From<String> for TagList {
+    fn from(tags: String) -> Self {
+        Self(tags.split(' ').map(str::to_owned).collect())
+    }
+}
 
 impl TagList {
     pub(super) fn has(&self, tag: &str) -> bool {
-        self.0.as_bytes().split(|byte| *byte == b' ').any(|entry| entry == tag.as_bytes())
+        self.0.contains(tag)
     }
 }
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Limits {
+    pub(super) attribute_bytes: usize,
     pub(crate) blank_part_bytes: u64,
     pub(super) block: usize,
+    pub(super) block_at_break: usize,
+    pub(super) block_at_element: usize,
+    pub(super) block_at_inline_element: usize,
     pub(super) block_at_line_end: usize,
     pub(super) block_at_newline: usize,
     pub(super) block_at_space: usize,
-    pub(super) columns_with_rowspan: usize,
     pub(super) declarations_per_block: usize,
-    pub(super) fixed_spaces_per_line: usize,
+    pub(super) generated_bytes: u64,
+    pub(super) levels_in_grid: usize,
     pub(crate) links: usize,
+    pub(super) nested_rules: usize,
     pub(crate) picture_bytes: u64,
-    pub(super) selector_matches: usize,
-    pub(super) style_bytes: usize,
+    pub(super) selector_matches: u64,
+    pub(super) style_bytes: u64,
+    pub(super) tokens_per_background: usize,
     pub(super) tokens_per_selector: usize,
-    pub(super) tokens_per_value: usize,
     pub(super) unbroken_characters: usize,
+    pub(super) undivided_characters: usize,
+    pub(super) value_bytes: usize,
+    pub(super) variable_bytes: usize,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Patterns {
     pub(super) ambiguous_tag: Pattern,
+    pub(super) attribute: Pattern,
+    pub(super) background_token: Pattern,
     pub(crate) blank_html: Pattern,
-    pub(super) css_comment: Pattern,
+    pub(super) columns: Pattern,
+    pub(super) css_blank: Pattern,
+    pub(super) css_piece: Pattern,
+    pub(super) declaration: Pattern,
     pub(super) figure: Pattern,
+    pub(super) flowing: Pattern,
+    pub(super) flowing_alone: Pattern,
+    pub(super) known_token: Pattern,
+    pub(super) layer: Pattern,
     pub(super) link: Pattern,
-    pub(super) name: Pattern,
-    pub(super) screen_media: Pattern,
+    pub(super) media_size: Pattern,
+    pub(super) media_term: Pattern,
+    pub(super) media_true: Pattern,
+    pub(super) monospace: Pattern,
+    pub(super) relative_length: Pattern,
+    pub(super) selector_pseudo: Pattern,
     pub(super) selector_token: Pattern,
     pub(super) value_token: Pattern,
+    pub(super) wide_attribute: Pattern,
+    pub(super) word: Pattern,
 }
 
 /// Ignores the case of ASCII letters.
@@ -94,20 +157,38 @@ pub(crate) struct Pattern(Option<Regex>);
 
 impl<'de> Deserialize<'de> for Pattern {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Regex::new(&format!("(?i){}", String::deserialize(deserializer)?))
-            .map(Some)
-            .map(Self)
-            .map_err(de::Error::custom)
+        Self::compile(&String::deserialize(deserializer)?).map_err(de::Error::custom)
     }
 }
 
 impl Pattern {
+    fn deserialize_anchored<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::compile(&format!("^(?:{})$", String::deserialize(deserializer)?)).map_err(de::Error::custom)
+    }
+
+    fn compile(source: &str) -> Result<Self, regex_lite::Error> {
+        let expanded = FRAGMENTS
+            .iter()
+            .fold(format!("(?is){source}"), |text, (name, by)| text.replace(&format!("{{{name}}}"), by));
+        Regex::new(&expanded).map(Some).map(Self)
+    }
+
     pub(super) fn is_match(&self, text: &str) -> bool {
         self.0.as_ref().is_some_and(|regex| regex.is_match(text))
     }
 
-    pub(super) fn find_iter<'a>(&self, text: &'a str) -> impl Iterator<Item = Match<'a>> {
+    fn find_iter<'a>(&self, text: &'a str) -> impl Iterator<Item = Match<'a>> {
         self.0.iter().flat_map(move |regex| regex.find_iter(text))
+    }
+
+    pub(super) fn matches<'a>(&self, text: &'a str) -> impl Iterator<Item = &'a str> {
+        self.find_iter(text).map(|found| found.as_str())
+    }
+
+    /// The groups of the first match. One that took no part in it is empty.
+    pub(super) fn groups<'a, const N: usize>(&self, text: &'a str) -> Option<[&'a str; N]> {
+        let captures = self.0.as_ref()?.captures(text)?;
+        Some(std::array::from_fn(|index| captures.get(index + 1).map_or("", |group| group.as_str())))
     }
 
     pub(super) fn replace_all<'a>(&self, text: &'a str, replacement: &str) -> Cow<'a, str> {
@@ -118,51 +199,5 @@ impl Pattern {
     pub(crate) fn covers(&self, text: &str) -> bool {
         let end = self.find_iter(text).try_fold(0, |end, found| (found.start() == end).then(|| found.end()));
         end == Some(text.len())
-    }
-}
-
-#[derive(Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct StyleRule {
-    properties: String,
-    value: String,
-    pub(super) write: String,
-    pub(super) write_in_flow: Option<String>,
-}
-
-impl Rules {
-    fn parse(json: &str) -> Option<Self> {
-        let mut rules: Self = serde_json::from_str(json).ok()?;
-        let compile = |pattern: &String| {
-            let expanded =
-                rules.values.iter().fold(pattern.clone(), |text, (name, by)| text.replace(name, by));
-            Regex::new(&format!("(?i)^(?:{expanded})$")).ok()
-        };
-        for (name, pattern) in &rules.attributes {
-            rules.attribute_patterns.insert(name.clone(), compile(pattern)?);
-        }
-        for rule in &rules.styles {
-            let value = compile(&rule.value)?;
-            for property in rule.properties.split(' ') {
-                for side in SIDES.iter().take(if property.contains('*') { SIDES.len() } else { 1 }) {
-                    let candidates = rules.styles_by_property.entry(property.replace('*', side)).or_default();
-                    candidates.push((value.clone(), rule.clone()));
-                }
-            }
-        }
-        Some(rules)
-    }
-
-    pub(super) fn allows_attribute(&self, name: &str, value: &str) -> bool {
-        self.attribute_patterns.get(name).is_some_and(|pattern| pattern.is_match(value))
-    }
-
-    pub(super) fn knows_property(&self, property: &str) -> bool {
-        self.styles_by_property.contains_key(property) || self.shorthands.contains_key(property)
-    }
-
-    pub(super) fn style_rule(&self, property: &str, token: &str) -> Option<&StyleRule> {
-        let candidates = self.styles_by_property.get(property)?;
-        candidates.iter().find(|(value, _)| value.is_match(token)).map(|(_, rule)| rule)
     }
 }

@@ -1,176 +1,193 @@
-//! Filters declarations and style sheets by the table.
+//! Splits style sheets and `style` attributes, and writes what the table passes, within the budgets of a mail.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
-use super::rules::{RULES, SIDES};
+use super::declarations::{self, Declaration, Flow};
+use super::outline::{Outline, Target};
+use super::rules::RULES;
+use super::{media, selectors};
 
-/// Filters the styles of one mail, within the limits that its parts share.
-pub(crate) struct StyleFilter {
-    remaining_bytes: usize,
-    /// A browser may try each selector on each element.
-    remaining_selector_matches: usize,
-    pub(super) has_exceeded_limit: bool,
+/// How many steps through the tree cost as much as one match of a selector, and how many matches one variable does.
+const STEPS_PER_MATCH: u64 = 16;
+const MATCHES_PER_REFERENCE: u64 = 16;
+
+/// The text before a `;`, `{` or `}`, without comments and with single spaces.
+pub(super) struct Statement {
+    pub(super) text: String,
+    end: char,
 }
 
-/// What a style sheet of one part can select.
-#[derive(Default)]
-pub(super) struct SelectorTargets {
-    pub(super) element_count: usize,
-    /// Each `.class` and `#id`.
-    pub(super) names: HashSet<String>,
-}
-
-pub(super) struct Declaration {
-    pub(super) property: String,
-    pub(super) value: String,
-    is_important: bool,
-}
-
-pub(super) fn parse_declarations(css: &str) -> Vec<Declaration> {
-    let css = RULES.patterns.css_comment.replace_all(css, " ").to_ascii_lowercase();
-    let declarations = css.split(';').filter_map(|declaration| {
-        let (property, rest) = declaration.split_once(':')?;
-        let property = Some(property.trim_ascii()).filter(|property| RULES.knows_property(property))?;
-        let value = rest.split('!').next()?.to_owned();
-        Some(Declaration { property: property.to_owned(), value, is_important: rest.contains('!') })
-    });
-    let mut declarations: Vec<_> = declarations.take(RULES.limits.declarations_per_block).collect();
-    // What a float is written as must overrule every `display` but `none`, as the float would.
-    let display = declarations.iter().rfind(|one| one.property == "display");
-    let is_hidden = display.is_some_and(|display| display.value.trim_ascii() == "none");
-    declarations.sort_by_key(|one| matches!(one.property.as_str(), "float" | "position") != is_hidden);
-    declarations
-}
-
-impl Default for StyleFilter {
-    fn default() -> Self {
-        Self {
-            remaining_bytes: RULES.limits.style_bytes,
-            remaining_selector_matches: RULES.limits.selector_matches,
-            has_exceeded_limit: false,
+pub(super) fn split(css: &str) -> Vec<Statement> {
+    let (mut statements, mut text) = (Vec::new(), String::new());
+    for piece in RULES.patterns.css_piece.matches(css).chain([";"]) {
+        if let Ok(end @ (';' | '{' | '}')) = piece.parse() {
+            statements.push(Statement { text: text.trim_ascii().to_owned(), end });
+            text.clear();
+        } else if !RULES.patterns.css_blank.is_match(piece) {
+            text.push_str(piece);
+        } else if !text.ends_with(' ') {
+            text.push(' ');
         }
     }
+    statements
+}
+
+/// Filters the styles of one mail, within the limits that its parts share.
+#[derive(Default)]
+pub(crate) struct StyleFilter {
+    /// Mails repeat their declarations many times.
+    cache: HashMap<String, Declaration>,
+    written_bytes: u64,
+    /// A browser may try each selector on each element.
+    selector_matches: u64,
+    generated_bytes: u64,
+    /// By how much variables that refer to others can lengthen a value.
+    variable_bytes: usize,
+    has_dropped_variable: bool,
+    /// Whether the current part has a declaration that needs the sheet's fixed width.
+    pub(super) needs_sheet: bool,
+    /// Whether the current part takes a box out of the flow.
+    pub(super) is_positioned: bool,
+}
+
+/// The rule around a statement.
+#[derive(Clone, Copy)]
+struct Scope {
+    target: Target,
+    steps: u64,
 }
 
 impl StyleFilter {
-    pub(super) fn declarations(&mut self, declarations: &[Declaration], may_float: bool) -> String {
-        if self.has_exceeded_limit {
-            return String::new();
-        }
-        let mut written = Vec::new();
-        for declaration in declarations {
-            let priority = if declaration.is_important { "!important" } else { "" };
-            for (property, token) in longhand_tokens(declaration) {
-                let Some(filtered) = filter_token(&property, token, may_float) else { continue };
-                written.extend(filtered.split(';').map(|one| format!("{one}{priority}")));
-            }
-        }
-        let block = written.join(";");
-        self.remaining_bytes = self.remaining_bytes.saturating_sub(block.len());
-        self.has_exceeded_limit = self.remaining_bytes == 0;
-        block
+    pub(super) fn has_exceeded_limit(&self) -> bool {
+        self.is_exhausted() || self.has_dropped_variable
     }
 
-    /// Keeps the rules at the top level, and confines them to `scope`. That drops every at-rule with its content.
-    pub(super) fn sheet(&mut self, css: &str, scope: &str, targets: &SelectorTargets) -> String {
-        let css = RULES.patterns.css_comment.replace_all(css, " ");
-        let (mut out, mut depth, mut prelude) = (String::new(), 0_usize, "");
-        for chunk in css.split_inclusive(['{', '}']) {
-            if let Some(before) = chunk.strip_suffix('{') {
-                if depth == 0 {
-                    prelude = before.rsplit(';').next().unwrap_or_default();
+    fn is_exhausted(&self) -> bool {
+        self.written_bytes >= RULES.limits.style_bytes
+            || self.selector_matches >= RULES.limits.selector_matches
+            || self.generated_bytes >= RULES.limits.generated_bytes
+    }
+
+    pub(super) fn attribute(&mut self, statements: &[Statement], may_be_column: bool) -> String {
+        let statements = statements.iter().take(RULES.limits.declarations_per_block);
+        let declarations = statements.take_while(|statement| statement.end != '{');
+        declarations.map(|one| self.declaration(&one.text, Target { count: 1, may_be_column })).collect()
+    }
+
+    pub(super) fn sheet(&mut self, css: &str, outline: &Outline) -> String {
+        // No `<` can end the style element.
+        self.block(&mut split(css).into_iter(), outline, None, 0).replace('<', "\\3c ")
+    }
+
+    /// Writes the statements up to the end of the current block.
+    fn block(
+        &mut self,
+        statements: &mut impl Iterator<Item = Statement>,
+        outline: &Outline,
+        scope: Option<Scope>,
+        depth: usize,
+    ) -> String {
+        let (mut out, mut declaration_count) = (String::new(), 0);
+        while let Some(Statement { text, end }) = statements.next() {
+            if end == '{' {
+                match self.rule(&text, statements, outline, scope, depth + 1) {
+                    Some(rule) => out.push_str(&rule),
+                    None => skip_block(statements),
                 }
-                depth += 1;
-            } else {
-                if depth == 1 && !prelude.contains('@') {
-                    out.push_str(&self.rule(prelude, chunk.trim_end_matches('}'), scope, targets));
-                }
-                depth = depth.saturating_sub(1);
+            } else if RULES.patterns.layer.is_match(&text) {
+                out.extend([&text, ";"]);
+            } else if let Some(scope) =
+                scope.filter(|_| declaration_count < RULES.limits.declarations_per_block)
+            {
+                declaration_count += 1;
+                out.push_str(&self.declaration(&text, scope.target));
+            }
+            if end == '}' && depth > 0 {
+                break;
             }
         }
         out
     }
 
-    fn rule(&mut self, prelude: &str, block: &str, scope: &str, targets: &SelectorTargets) -> String {
-        let selectors =
-            prelude.split(',').filter_map(|selector| filter_selector(selector.trim_ascii(), targets));
-        let selectors: Vec<String> = selectors.map(|selector| format!("{scope} {selector}")).collect();
-        if selectors.is_empty() {
-            return String::new();
+    /// `None` if the rule is dropped, and its block is still to be read.
+    fn rule(
+        &mut self,
+        prelude: &str,
+        statements: &mut impl Iterator<Item = Statement>,
+        outline: &Outline,
+        scope: Option<Scope>,
+        depth: usize,
+    ) -> Option<String> {
+        if depth > RULES.limits.nested_rules || self.is_exhausted() {
+            return None;
         }
-        let block = self.declarations(&parse_declarations(block), false);
+        let lowercase = prelude.to_ascii_lowercase();
+        if let Some(queries) = lowercase.strip_prefix("@media") {
+            return media::holds(queries).then(|| self.block(statements, outline, scope, depth));
+        }
+        if let Some(condition) = lowercase.strip_prefix("@supports") {
+            let holds = !condition.trim_ascii().starts_with("not");
+            return holds.then(|| self.block(statements, outline, scope, depth));
+        }
+        if RULES.patterns.layer.is_match(prelude) {
+            return Some(format!("{prelude}{{{}}}", self.block(statements, outline, scope, depth)));
+        }
+        let selection = selectors::filter(prelude, outline, scope.map(|scope| scope.steps));
+        if selection.selectors.is_empty() {
+            return None;
+        }
+        let (target, steps) = (selection.target, selection.steps);
+        let block = self.block(statements, outline, Some(Scope { target, steps }), depth);
         if block.is_empty() {
-            return block;
+            return Some(block);
         }
-        let matches = selectors.len().saturating_mul(targets.element_count);
-        self.remaining_selector_matches = self.remaining_selector_matches.saturating_sub(matches);
-        if self.remaining_selector_matches == 0 {
-            self.has_exceeded_limit = true;
+        let elements = outline.targets.get("*").map_or(0, |everything| everything.count);
+        self.selector_matches = self.selector_matches.saturating_add(
+            selection.selectors.len() as u64 * elements
+                + target.count.min(elements) * (steps / STEPS_PER_MATCH),
+        );
+        Some(if self.is_exhausted() {
+            String::new()
+        } else {
+            format!("{}{{{block}}}", selection.selectors.join(","))
+        })
+    }
+
+    fn declaration(&mut self, source: &str, target: Target) -> String {
+        if source.is_empty() || self.is_exhausted() {
             return String::new();
         }
-        format!("{}{{{block}}}", selectors.join(","))
+        let declaration = self.cache.get(source).cloned().unwrap_or_else(|| self.filter_new(source));
+        self.needs_sheet |=
+            declaration.flow == Flow::Never || declaration.flow == Flow::Alone && target.may_be_column;
+        self.is_positioned |= declaration.css.starts_with("position:var(");
+        self.written_bytes += declaration.css.len() as u64;
+        self.generated_bytes += declaration.generated_bytes * target.count;
+        self.selector_matches += declaration.references as u64 * MATCHES_PER_REFERENCE * target.count;
+        declaration.css
     }
-}
 
-/// Each token of the value with its property. A shorthand for four sides gives one token to each.
-fn longhand_tokens(Declaration { property, value, .. }: &Declaration) -> Vec<(String, &str)> {
-    let tokens = RULES.patterns.value_token.find_iter(value).take(RULES.limits.tokens_per_value);
-    let tokens: Vec<&str> = tokens.map(|token| token.as_str()).collect();
-    let Some(longhand) = RULES.shorthands.get(property) else {
-        return tokens.into_iter().map(|token| (property.clone(), token)).collect();
-    };
-    let by_side = match *tokens.as_slice() {
-        [] => return Vec::new(),
-        [all] => [all; 4],
-        [vertical, sideways] => [vertical, sideways, vertical, sideways],
-        [top, sideways, bottom] => [top, sideways, bottom, sideways],
-        [top, right, bottom, left, ..] => [top, right, bottom, left],
-    };
-    SIDES.iter().map(|side| longhand.replace('*', side)).zip(by_side).collect()
-}
-
-fn filter_token(property: &str, token: &str, may_float: bool) -> Option<String> {
-    let write = |token: &str| {
-        let rule = RULES.style_rule(property, token)?;
-        let template = rule.write_in_flow.as_ref().filter(|_| !may_float).unwrap_or(&rule.write);
-        Some(template.replace('@', property).replace('$', token))
-    };
-    // Attributes and old mails give lengths without a unit.
-    let is_number = token.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    write(token).or_else(|| is_number.then(|| write(&format!("{token}px")))?)
-}
-
-/// `None` if the selector is not allowed, or names a class or ID that no element has.
-fn filter_selector(selector: &str, targets: &SelectorTargets) -> Option<String> {
-    if selector.is_empty() || selector.starts_with('>') || selector.ends_with('>') {
-        return None;
-    }
-    let (mut out, mut length) = (String::new(), 0);
-    for token in RULES.patterns.selector_token.find_iter(selector).take(RULES.limits.tokens_per_selector) {
-        let token = token.as_str();
-        length += token.len();
-        match token.split_at_checked(1) {
-            Some(("." | "#", _)) if !targets.names.contains(token) => return None,
-            Some((sign @ ("." | "#"), name)) => out.extend([sign, "m-", name]),
-            Some((":" | "*" | ">", _)) => out.push_str(token),
-            _ if token.trim_ascii().is_empty() => out.push(' '),
-            _ => out.push_str(&type_selector(&token.to_ascii_lowercase())),
+    fn filter_new(&mut self, source: &str) -> Declaration {
+        let mut declaration = declarations::filter(source);
+        if source.starts_with("--") && declaration.references > 0 {
+            let longest_value = self.variable_bytes + RULES.limits.value_bytes;
+            let expanded = longest_value * declaration.references + source.len();
+            if expanded <= RULES.limits.variable_bytes {
+                self.variable_bytes = expanded - RULES.limits.value_bytes;
+            } else {
+                (declaration, self.has_dropped_variable) = (Declaration::default(), true);
+            }
         }
-    }
-    (length == selector.len()).then_some(out)
-}
-
-/// Selects what the sender wrote with this tag, whatever it has become.
-fn type_selector(tag: &str) -> String {
-    match tag {
-        "div" | "span" => format!("{tag}:where(:not([class^=t-]))"),
-        "img" => ":where(img,.t-img)".to_owned(),
-        _ if RULES.elements.kept.has(tag) => tag.to_owned(),
-        _ => format!(":where(.{})", tag_class(tag)),
+        self.cache.insert(source.to_owned(), declaration.clone());
+        declaration
     }
 }
 
-/// The class of an element that is not kept.
-pub(super) fn tag_class(tag: &str) -> String {
-    format!("t-{}", tag.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-"))
+fn skip_block(statements: &mut impl Iterator<Item = Statement>) {
+    let mut depth = 1_usize;
+    while depth > 0
+        && let Some(Statement { end, .. }) = statements.next()
+    {
+        depth = depth + usize::from(end == '{') - usize::from(end == '}');
+    }
 }

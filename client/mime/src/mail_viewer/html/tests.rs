@@ -2,14 +2,25 @@
 
 use std::io::Write as _;
 
+use super::rules::SHEET_STYLE;
 use super::*;
 use crate::mail_viewer::fuzzing::Untranslated;
 use crate::mail_viewer::{MailStructure, TempFileRange};
 
+/// The letter without the filter's own style sheet, and what it omits.
 fn sanitize(html: &str) -> (String, Vec<OmittedContent>) {
     let mut resources = ImageAndLinkResolver::new(&[]);
     let letter = HtmlFilter::default().letter(html, &mut resources).unwrap_or_default();
-    (letter.into_string(), resources.omissions.into_iter().collect())
+    (letter.into_string().replace(&*SHEET_STYLE, ""), resources.omissions.into_iter().collect())
+}
+
+/// The content of the sheet's shadow root, without the ruler's copy and the text for older browsers.
+fn sheet(letter: &str) -> &str {
+    letter.rsplit_once("<template").unwrap().1.split_once("</template>").unwrap().0
+}
+
+fn is_flowing(html: &str) -> bool {
+    sanitize(html).0.starts_with("<article class=\"letter flowing\"")
 }
 
 /// The verification page's tests check the same file, and can rewrite it.
@@ -32,13 +43,7 @@ fn letters_match_the_shared_vectors() {
         file.write_all(mail.as_bytes()).unwrap();
         let mail = MailStructure::read(&TempFileRange::new(file).unwrap(), &Untranslated).unwrap().unwrap();
         let page = mail.page(&Untranslated);
-        let plain_start = "<article class=\"text\"><div class=\"plain\" dir=\"auto\">";
-        let body = page
-            .body
-            .unwrap_or_default()
-            .into_string()
-            .replace(plain_start, "")
-            .replace("</div></article>", "");
+        let body = page.body.unwrap_or_default().into_string().replace(&*SHEET_STYLE, "");
         assert_eq!((body, page.links), (letters.concat(), links), "{name}");
     }
 }
@@ -75,15 +80,19 @@ fn nothing_active_or_remote_is_left() {
         "<style>p{--a:url(//spy.example);background:image-set('//spy.example' 1x)}</style>",
         "<style>@font-face{src:url(//spy.example)}@media all{@import url(//spy.example);}</style>",
         "<p style='width:expression(alert(1));-moz-binding:url(//spy.example)'>",
+        "<style>p{content:url(//spy.example);border-image:-webkit-image-set('//spy.example' 1x)}</style>",
+        "<style>p{--a:--b(url(//spy.example));list-style:src('//spy.example')}@layer{@import '//spy.example'}</style>",
+        "<style>p{content:'a\\\n';background:url(//spy.example);quotes:'\n;top:url(//spy.example)'}</style>",
+        "<style>p{width:calc(1px];top:url(//spy.example))}p:is(p{top:0}p){top:url(//spy.example)}</style>",
         "<base href='javascript:alert(1)//'><a href=#x>x</a>",
         "<input type=image src=//spy.example><a ping=//spy.example>x</a>",
     ];
     for html in hostile.into_iter().chain(more_hostile) {
         // Most of these leave no text, so a harmless paragraph shows that the filter does not drop everything.
         let (after_text, _) = sanitize(&format!("<p>The lease ends.</p>{html}"));
-        assert!(after_text.contains("<p>The lease ends.</p>"), "{html}\n{after_text}");
+        assert!(after_text.contains("<p><x-t>The lease ends.</x-t></p>"), "{html}\n{after_text}");
         // In the body, `<noscript>` becomes an inert element, whose name is no trace of a script.
-        for output in [sanitize(html).0, after_text].map(|output| output.replace("t-noscript", "")) {
+        for output in [sanitize(html).0, after_text].map(|output| output.replace("m-noscript", "")) {
             for trace in "script alert spy.example <form <input <svg url( fixed cid: @import".split(' ') {
                 assert!(!output.contains(trace), "{html}\n{output}");
             }
@@ -95,6 +104,7 @@ fn nothing_active_or_remote_is_left() {
 fn text_and_styles_never_become_markup() {
     for html in [
         r"<style>p::after{content:'\3c/style>\3cimg src=x>'}</style>",
+        "<style>p{content:'<'}p[id='<']{top:0}p{content:'</styl''e><img src=x>'}</style>",
         r"<style>p{color:red</**//style><img}\3c\2fstyle\3e{color:red}</style>",
         "<style media='</style><img src=x>'>p{color:red}</style>",
         "<svg><style>p{content:'&lt;/style>&lt;img src=x>'}</style></svg>",
@@ -102,9 +112,10 @@ fn text_and_styles_never_become_markup() {
         "<xmp></pre><img src=x></xmp><textarea><img src=x></textarea>",
         "<p title='\"><img src=x>' data-a\"b=1 style='content:\"><img src=x>\"'>",
     ] {
-        let (output, _) = sanitize(html);
-        let dom = Dom::parse(&output, &mut ParseBudget::default()).unwrap();
+        let (output, _) = sanitize(&format!("<p>text</p>{html}"));
+        let dom = Dom::parse(&output.replace("template", "div"), &mut ParseBudget::default()).unwrap();
         assert!(dom.find_elements(0, "img").next().is_none(), "{html}\n{output}");
+        assert_eq!(output.matches("</style").count(), output.matches("<style>").count(), "{html}");
     }
     assert!(!sanitize("<p style='background:url/**/(x)'>").0.contains("url("));
 }
@@ -158,7 +169,9 @@ fn pathological_html_falls_back_to_plain_text() {
         format!("<p {attributes}>"),
     ] {
         let (output, omissions) = sanitize(&format!("start {html}"));
-        assert!(output.contains("<div class=\"plain\" dir=\"auto\">start") && output.len() <= html.len());
+        assert!(
+            output.contains("<div class=\"plain\" dir=\"auto\">start") && output.len() <= html.len() + 500
+        );
         assert_eq!(omissions, [OmittedContent::Styles]);
     }
 }
@@ -167,28 +180,90 @@ fn pathological_html_falls_back_to_plain_text() {
 fn long_ms_word_comments_are_within_the_budget() {
     let comment = format!("<!--{}-->", "<w:LsdException Locked=\"false\" Name=\"heading 1\"/>\n".repeat(400));
     let (output, omissions) = sanitize(&format!("{comment}<s>800</s>").repeat(5));
-    assert!(output.matches("<s>800</s>").count() == 5 && omissions.is_empty());
+    assert!(sheet(&output).matches(">800</x-t></s>").count() == 5 && omissions.is_empty());
 }
 
 #[test]
 fn deeply_nested_css_is_dropped() {
     for css in ["@media all{".repeat(40_000), format!("p{{width:{}", "calc(".repeat(80_000))] {
-        let (output, _) = sanitize(&format!("<style>{css}</style>text"));
-        assert!(output.contains("<style></style>") && output.contains("text"), "{output}");
+        let (output, _) = sanitize(&format!("<style>{css}</style><p>text"));
+        assert!(output.contains("<style></style><m-html") && output.contains("text"), "{output}");
     }
 }
 
 #[test]
 fn styles_stop_at_their_limits() {
-    let sheet = |rules| format!("<style>{}</style>{}", "*{color:red}".repeat(rules), "<p>x".repeat(1998));
-    let (output, omissions) = sanitize(&sheet(999));
-    assert_eq!((output.matches("{color:").count(), omissions), (999, vec![]));
-    let (output, omissions) = sanitize(&sheet(5000));
-    assert_eq!((output.matches("{color:").count(), omissions), (999, vec![OmittedContent::Styles]));
+    let letter = |css: &str| sanitize(&format!("<style>{css}</style>{}", "<p>x".repeat(1998)));
+    let (output, omissions) = letter(&"*{color:red}".repeat(999));
+    assert_eq!((sheet(&output).matches("{color:").count(), omissions), (999, vec![]));
+    let (output, omissions) = letter(&"*{color:red}".repeat(5000));
+    assert_eq!((sheet(&output).matches("{color:").count(), omissions), (999, vec![OmittedContent::Styles]));
 
     // The parser repeats the element in each paragraph.
     let (output, omissions) =
-        sanitize(&format!("<p><b style={}>{}", "margin:1px;".repeat(60), "<p>x".repeat(900)));
-    assert!(output.len() < RULES.limits.style_bytes + 100_000 && output.matches(">x<").count() == 900);
+        sanitize(&format!("<p><b style={}>{}", "background:red;".repeat(90), "<p>x".repeat(900)));
+    let output = sheet(&output);
+    assert!(
+        output.len() as u64 <= RULES.limits.style_bytes + 100_000 && output.matches(">x<").count() == 900
+    );
     assert_eq!(omissions, [OmittedContent::Styles]);
+}
+
+#[test]
+fn styles_that_would_hang_a_browser_are_dropped_and_reported() {
+    let doubling = |count: usize| {
+        let variables = (0..count).map(|index| format!("--v{}:var(--v{index}) var(--v{index});", index + 1));
+        format!("p{{{}}}", variables.collect::<String>())
+    };
+    let generating = |length: usize| format!("p::after{{content:'{}'}}", "a".repeat(length));
+    for (cheap, costly, trace) in [
+        ("p~p{top:0}".to_owned(), "p:has(~*~b){top:0}".to_owned(), "top:"),
+        ("p:is(body *){top:0}".to_owned(), format!("p{{{}top:0", "*~*{".repeat(3)), "top:"),
+        (generating(100), generating(400), "content:"),
+        (doubling(2), doubling(3), "--m--v3:"),
+    ] {
+        let letter = |css: &str| sanitize(&format!("<style>{css}</style>{}", "<p>x".repeat(1000)));
+        assert_eq!(letter(&cheap).1, [], "{cheap}");
+        let (output, omissions) = letter(&costly);
+        assert!(omissions == [OmittedContent::Styles] && !output.contains(trace), "{costly}");
+    }
+}
+
+#[test]
+fn media_queries_are_answered_for_one_light_screen() {
+    for query in [
+        "",
+        "only screen and (min-width:680px)",
+        "print, (max-width: 43em)",
+        "not print",
+        "(400px < width <= 680px)",
+    ] {
+        assert!(media::holds(query), "{query}");
+    }
+    for query in [
+        "print",
+        "(max-width:679px)",
+        "(width>680px)",
+        "(prefers-color-scheme:dark)",
+        "(hover:hover)",
+        "not all",
+    ] {
+        assert!(!media::holds(query), "{query}");
+    }
+}
+
+#[test]
+fn only_a_letter_without_columns_of_boxes_flows() {
+    let row = "<tr><td>a<td>b<td>c";
+    for (flowing, fixed) in [
+        ("<p style=margin:1em>a", "<p style=margin:-1em>a"),
+        ("<p style=width:50%>a", "<p style=width:calc(50%)>a"),
+        ("<p><b style=display:inline-block>a</b>", "<p><b style=display:inline-block>a</b>b"),
+        ("<style>i{float:left}</style><p><i>a</i><p>b", "<style>i{float:left}</style><p><b><i>a</i></b>b"),
+        ("<style>.unused{display:flex}</style>a", "<style>.used{display:flex}</style><p class=used>a"),
+        ("<table align=left><td>a</table>", "<table align=left><td>a</table>b"),
+        (&format!("<table>{row}{row}</table>").repeat(2), &format!("<table>{row}</table>").repeat(2)),
+    ] {
+        assert!(is_flowing(flowing) && !is_flowing(fixed), "{flowing}");
+    }
 }

@@ -1,110 +1,133 @@
-//! Writes the elements and attributes that the table allows.
-
-use std::collections::HashMap;
+//! Writes the elements and attributes that the table allows. `sheetStyle` in the table explains the `x-` marks.
 
 use html5ever::ns;
 use url::Url;
 
-use super::blocks::{Block, Placement};
+use super::blocks::BlockCounter;
 use super::dom::{Dom, Element, NodeData};
-use super::merged_cells::{Span, limit_spans};
-use super::rules::{RULES, SymbolFont};
-use super::styles::{Declaration, SelectorTargets, StyleFilter, parse_declarations, tag_class};
-use super::text;
+use super::outline::Outline;
+use super::rules::{RULES, SHEET_STYLE, SymbolFont};
+use super::selectors::written_tag;
+use super::styles::{self, Statement, StyleFilter};
+use super::{declarations, frame, media, text};
 use crate::mail_viewer::OmittedContent;
 use crate::mail_viewer::images_and_links::ImageAndLinkResolver;
 use crate::mail_viewer::push_html;
 
 /// A longer base would be repeated in every link, and is ignored.
 const MAX_BASE_URL_BYTES: usize = 128;
-/// A hidden or moved cell would shift the others under a merged one.
-const PINNED_STYLE: &str = "display:revert!important;vertical-align:top!important";
-const DIVIDER: &str = "<data class=\"divider\"></data>";
+const DIVIDER: &str = "<x-br></x-br>";
+/// How each letter's markup starts. The root's marks follow, once they are known.
+const ROOT_START: &str = "<m-html";
 
 /// The letter of one HTML part. `None` if it has neither text nor a picture.
 pub(super) fn write(
     dom: &Dom,
-    part_number: usize,
     styles: &mut StyleFilter,
+    blocks: &mut BlockCounter,
     resources: &mut ImageAndLinkResolver<'_>,
 ) -> Option<String> {
+    let outline = Outline::of(dom);
+    (styles.needs_sheet, styles.is_positioned) = (outline.has_split_table, false);
     let base = dom.find_elements(0, "base").find_map(|(_, base)| base.attribute("href"));
     let mut walker = Walker {
         dom,
+        outline: &outline,
         styles,
+        blocks,
         resources,
         base_url: base.filter(|url| url.len() <= MAX_BASE_URL_BYTES).and_then(|url| Url::parse(url).ok()),
-        spans: HashMap::new(),
-        targets: SelectorTargets::default(),
-        block: Block::default(),
         has_content: false,
-        out: String::new(),
+        is_line_empty: true,
+        sheet: String::new(),
+        ruler: String::new(),
+        fallback: String::new(),
     };
     walker.write_document();
-    let Walker { styles, targets, has_content, out, .. } = walker;
-    let scope = format!(".letter .p{part_number}");
-    let mut sheets = String::new();
+    let Walker { styles, has_content, sheet, ruler, fallback, .. } = walker;
+    let mut css = String::new();
     for (id, style) in dom.find_elements(0, "style") {
-        let media = style.attribute("media").unwrap_or_default();
-        if style.name.ns == ns!(html) && RULES.patterns.screen_media.is_match(media) {
-            sheets.push_str(&styles.sheet(&dom.text(id), &scope, &targets));
+        if style.name.ns == ns!(html) && media::holds(style.attribute("media").unwrap_or_default()) {
+            css.push_str(&styles.sheet(&dom.text(id), &outline));
         }
     }
-    // No end tag of the sender's can close an article or a section, since neither is kept.
-    has_content.then(|| {
+    let flowing = if styles.needs_sheet { "" } else { " x-flowing" };
+    let positioned = if styles.is_positioned { " x-positioned" } else { "" };
+    // No end tag of the sender's can close the template, or an element around it.
+    let host = |markup: &str, fallback: &str| {
         format!(
-            "<article class=\"letter\"><style>{sheets}</style><section class=\"p{part_number}\">{out}</section></article>"
+            "<div><template shadowrootmode=\"open\"><style>{}</style><style>{css}</style>\
+             {ROOT_START} x-root{flowing}{positioned}{}</template>{fallback}</div>",
+            *SHEET_STYLE,
+            markup.strip_prefix(ROOT_START).unwrap_or_default(),
         )
-    })
+    };
+    has_content
+        .then(|| frame(!styles.needs_sheet, &host(&ruler, ""), &host(&sheet, &format!("<p>{fallback}</p>"))))
 }
 
 struct Walker<'a, 'b> {
     dom: &'a Dom,
+    outline: &'a Outline,
     styles: &'a mut StyleFilter,
+    blocks: &'a mut BlockCounter,
     resources: &'a mut ImageAndLinkResolver<'b>,
     base_url: Option<Url>,
-    spans: HashMap<usize, Span>,
-    targets: SelectorTargets,
-    block: Block,
     has_content: bool,
-    out: String,
+    /// Whether no word has followed the last block or `<br>`.
+    is_line_empty: bool,
+    sheet: String,
+    /// The same markup without the pictures' data.
+    ruler: String,
+    /// The text without tags, for a browser that lacks declarative shadow roots.
+    fallback: String,
 }
 
 enum Step<'a> {
     Node(usize, Option<&'static SymbolFont>),
-    /// With the block around the element.
-    EndTag(&'a str, Block),
+    End { element: &'a Element, tag: String, outer_length: usize, is_own_block: bool },
 }
 
-impl<'a> Walker<'a, '_> {
+impl Walker<'_, '_> {
     fn write_document(&mut self) {
         let dom = self.dom;
         let mut steps = vec![Step::Node(0, None)];
         while let Some(step) = steps.pop() {
             let (id, mut font) = match step {
                 Step::Node(id, font) => (id, font),
-                Step::EndTag(tag, outer_block) => {
-                    self.write_end_tag(tag, outer_block);
+                Step::End { element, tag, outer_length, is_own_block } => {
+                    self.write_end_tag(element, &tag);
+                    // A divider within the element does not end the block around it.
+                    self.blocks.resume(outer_length.max(if is_own_block { 0 } else { self.blocks.length() }));
                     continue;
                 }
             };
             let Some(node) = dom.node(id) else { continue };
             match &node.data {
                 NodeData::Document => {}
-                NodeData::Text(text) => self.write_text(text, font),
+                NodeData::Text(text) => match font {
+                    Some(font) => self.write_text(&text::to_unicode(text, font)),
+                    None => self.write_text(text),
+                },
                 NodeData::Element(element) => {
                     self.record_omission(element);
                     if RULES.elements.dropped_with_content.has(element.tag()) {
                         continue;
                     }
-                    let declarations = own_declarations(element);
-                    font = symbol_font(&declarations, font);
-                    let (tag, placement) = self.write_start_tag(id, element, &declarations);
-                    steps.push(Step::EndTag(tag, self.block));
-                    self.block =
-                        if is_never_inline(tag) { Block::default() } else { self.block.enter(placement) };
-                    if let Some(text) = replacement_text(dom, id, element).filter(|_| tag != "img") {
-                        self.write_text(&text, None);
+                    if element.tag() == "br" && !self.is_line_empty && self.blocks.divides_at_break() {
+                        self.write(DIVIDER);
+                        self.end_line();
+                        continue;
+                    }
+                    let statements = own_styles(element);
+                    font = symbol_font(&statements, font);
+                    let outer_length = self.blocks.length();
+                    let is_own_block = self.blocks.enter(element.tag());
+                    let tag = self.write_start_tag(id, element, &statements, is_own_block);
+                    let text = replacement_text(dom, id, element).filter(|_| tag != "img");
+                    steps.push(Step::End { element, tag, outer_length, is_own_block });
+                    if let Some(text) = text {
+                        self.write_text(&text);
                         continue;
                     }
                 }
@@ -113,25 +136,42 @@ impl<'a> Walker<'a, '_> {
         }
     }
 
-    fn write_text(&mut self, text: &str, font: Option<&SymbolFont>) {
+    fn write(&mut self, markup: &str) {
+        self.sheet.push_str(markup);
+        self.ruler.push_str(markup);
+    }
+
+    fn write_text(&mut self, text: &str) {
         self.has_content |= text.chars().any(|letter| !letter.is_ascii_whitespace() && letter != '\u{a0}');
-        if !text.trim_ascii().is_empty() && self.block.add_node(Placement::Inline) {
-            self.out.push_str(DIVIDER);
+        // The white space between elements must not get a divider.
+        if text.trim_ascii().is_empty() {
+            self.write(text);
+            return;
         }
-        for (index, piece) in self.block.split(text, RULES.limits.block_at_newline).iter().enumerate() {
+        for (index, piece) in self.blocks.split(text, RULES.limits.block_at_newline).iter().enumerate() {
             if index > 0 {
-                self.out.push_str(DIVIDER);
+                self.write(DIVIDER);
+                self.end_line();
             }
-            text::write(piece, font, &mut self.out);
+            self.write(&text::markup(piece));
+            push_html(&mut self.fallback, *piece);
+            self.fallback.push(' ');
+            self.is_line_empty = false;
         }
     }
 
-    fn write_end_tag(&mut self, tag: &str, outer_block: Block) {
-        let content = std::mem::replace(&mut self.block, outer_block);
-        let inline_content = if is_never_inline(tag) { Block::default() } else { content };
-        self.block.add_content(inline_content, tag == "br" || RULES.elements.blocks.has(tag));
+    fn end_line(&mut self) {
+        if !std::mem::replace(&mut self.is_line_empty, true) {
+            self.fallback.push_str("</p><p>");
+        }
+    }
+
+    fn write_end_tag(&mut self, element: &Element, tag: &str) {
+        if tag == "br" || RULES.elements.blocks.has(element.tag()) && !matches!(tag, "td" | "th") {
+            self.end_line();
+        }
         if !RULES.elements.without_end_tag.has(tag) {
-            self.out.extend(["</", tag, ">"]);
+            self.write(&format!("</{tag}>"));
         }
     }
 
@@ -150,54 +190,72 @@ impl<'a> Walker<'a, '_> {
     fn write_start_tag(
         &mut self,
         id: usize,
-        element: &'a Element,
-        declarations: &[Declaration],
-    ) -> (&'a str, Placement) {
+        element: &Element,
+        statements: &[Statement],
+        is_own_block: bool,
+    ) -> String {
+        let attribute = |name| element.attribute(name).unwrap_or_default().trim_ascii();
         let picture_url = element.picture_url().filter(|_| element.tag() == "img");
         let picture = picture_url.and_then(|url| self.resources.resolve_picture(url));
         let tag = match element.tag() {
-            _ if element.name.ns != ns!(html) => "span",
-            "img" if picture.is_none() => "span",
-            tag if RULES.elements.kept.has(tag) => tag,
-            tag if RULES.elements.written_as_div.has(tag) => "div",
-            _ => "span",
+            _ if element.name.ns != ns!(html) => "span".to_owned(),
+            "img" if picture.is_none() && !attribute("alt").is_empty() => "m-img".to_owned(),
+            tag => written_tag(tag),
         };
-        if matches!(tag, "thead" | "tbody" | "tfoot") {
-            self.spans.extend(limit_spans(self.dom, id));
-        }
-        let span = self.spans.remove(&id);
-        let mut style = self.styles.declarations(declarations, !RULES.elements.table_parts.has(tag));
-        if span.is_some() {
-            style.extend([if style.is_empty() { "" } else { ";" }, PINNED_STYLE]);
-        }
-        let placement = placement(element, tag, &style);
-        if !RULES.elements.table_parts.has(tag) && self.block.add_node(placement) {
-            self.out.push_str(DIVIDER);
-        }
-        // A float within a word would be laid over it.
-        if style.contains("float:") || matches!(tag, "table" | "img") && element.attribute("align").is_some()
-        {
-            self.out.push_str("<wbr>");
-        }
-        self.out.extend(["<", tag]);
-        if let Some(url) = picture {
-            self.has_content = true;
-            self.write_attribute("src", &url);
-            // A browser would draw `alt` in place of a damaged picture, and clip it.
-            self.write_attribute("aria-label", element.attribute("alt").unwrap_or_default());
+        self.write(&format!("<{tag}"));
+        if tag == "img" {
+            self.write_picture(element, picture.as_deref());
         }
         if let Some(href) = element.attribute("href").filter(|_| tag == "a") {
             self.write_link(href.trim_ascii());
         }
-        self.write_allowed_attributes(element, span);
-        self.write_names(element, tag);
+        for attribute in &element.attributes {
+            let (name, value) = (&*attribute.name.local, &*attribute.value);
+            if value.len() <= RULES.limits.attribute_bytes && RULES.patterns.attribute.is_match(name) {
+                self.write_attribute(name, value);
+            }
+        }
+        let shape = self.outline.shape(id);
+        let is_aligned = matches!(attribute("align").to_ascii_lowercase().as_str(), "left" | "right");
+        self.styles.needs_sheet |= tag == "table" && is_aligned && shape.may_be_column;
+        let mut style = self.styles.attribute(statements, shape.may_be_column);
+        let is_wide = matches!(tag.as_str(), "table" | "td" | "th" | "img" | "hr")
+            && RULES.patterns.wide_attribute.is_match(attribute("width"));
+        if is_wide {
+            style.extend(["--fp-width:", attribute("width").get(..3).unwrap_or_default(), "px"]);
+        }
         if !style.is_empty() {
             self.write_attribute("style", &style);
         }
+        for (mark, applies) in [
+            (" hidden", element.tag() == "dialog" && element.attribute("open").is_none()),
+            (" x-block", is_own_block),
+            (" x-columns", tag == "table" && shape.has_columns),
+            (" x-deep", shape.levels >= RULES.limits.levels_in_grid),
+            (" x-wide", is_wide),
+        ] {
+            if applies {
+                self.write(mark);
+            }
+        }
         // Parsers drop the first line break of a `<pre>`.
-        self.out.push_str(if tag == "pre" { ">\n" } else { ">" });
-        self.targets.element_count += 1;
-        (tag, placement)
+        self.write(if tag == "pre" { ">\n" } else { ">" });
+        tag
+    }
+
+    /// A missing picture keeps its room, which may be all that parts two figures.
+    fn write_picture(&mut self, element: &Element, url: Option<&str>) {
+        let blanks = &RULES.blank_pictures;
+        let Some(url) = url else {
+            self.write(&format!(" src=\"{}\" x-missing", blanks.small));
+            return;
+        };
+        self.has_content = true;
+        let blank = if element.attribute("width").is_some() { &blanks.small } else { &blanks.large };
+        self.sheet.extend([" src=\"", url, "\""]);
+        self.ruler.extend([" src=\"", blank, "\""]);
+        // A browser would draw `alt` in place of a damaged picture, and clip it.
+        self.write_attribute("aria-label", element.attribute("alt").unwrap_or_default());
     }
 
     fn write_link(&mut self, href: &str) {
@@ -208,91 +266,45 @@ impl<'a> Walker<'a, '_> {
             return;
         };
         self.write_attribute("href", href);
-        self.out.push_str(" target=\"_blank\" rel=\"noopener noreferrer\"");
+        self.write(" target=\"_blank\" rel=\"noopener noreferrer\"");
         self.resources.record_link(&url);
     }
 
-    fn write_allowed_attributes(&mut self, element: &Element, span: Option<Span>) {
-        for attribute in &element.attributes {
-            let (name, value) = (&*attribute.name.local, &*attribute.value);
-            match (name, span) {
-                _ if !RULES.allows_attribute(name, value) => {}
-                ("colspan", Some(span)) => self.write_attribute(name, &span.columns.to_string()),
-                ("rowspan", Some(span)) => self.write_attribute(name, &span.rows.to_string()),
-                _ => self.write_attribute(name, value),
-            }
-        }
-        if element.tag() == "dialog" && element.attribute("open").is_none() {
-            self.out.push_str(" hidden");
-        }
-    }
-
-    /// Writes classes and ID with a prefix, so that they match nothing of the page.
-    fn write_names(&mut self, element: &Element, tag: &str) {
-        let is_name = |name: &&str| RULES.patterns.name.is_match(name);
-        let mut classes = Vec::from_iter((tag != element.tag()).then(|| tag_class(element.tag())));
-        for class in element.attribute("class").unwrap_or_default().split_ascii_whitespace().filter(is_name) {
-            classes.push(format!("m-{class}"));
-            self.targets.names.insert(format!(".{class}"));
-        }
-        if !classes.is_empty() {
-            self.write_attribute("class", &classes.join(" "));
-        }
-        if let Some(id) = element.attribute("id").filter(is_name) {
-            self.write_attribute("id", &format!("m-{id}"));
-            self.targets.names.insert(format!("#{id}"));
-        }
-    }
-
     fn write_attribute(&mut self, name: &str, value: &str) {
-        self.out.extend([" ", name, "=\""]);
-        push_html(&mut self.out, value);
-        self.out.push('"');
+        let mut markup = format!(" {name}=\"");
+        push_html(&mut markup, value);
+        markup.push('"');
+        self.write(&markup);
     }
 }
 
-fn placement(element: &Element, tag: &str, style: &str) -> Placement {
-    let side = element.attribute("align").unwrap_or_default().to_ascii_lowercase();
-    if style.contains("float:") || tag == "img" && matches!(side.as_str(), "left" | "right") {
-        Placement::Float
-    } else if RULES.elements.blocks.has(tag) {
-        Placement::OwnLine
-    } else {
-        Placement::Inline
-    }
-}
-
-fn is_never_inline(tag: &str) -> bool {
-    tag == "table" || RULES.elements.table_parts.has(tag)
-}
-
-/// The attributes that stand for styles, and then the `style` attribute.
-fn own_declarations(element: &Element) -> Vec<Declaration> {
-    let mut css = String::new();
-    for attribute in &element.attributes {
-        if let Some(property) = RULES.attributes_as_styles.get(&*attribute.name.local) {
-            css.extend([property.as_str(), ":", &*attribute.value, ";"]);
-        }
-    }
-    parse_declarations(&(css + element.attribute("style").unwrap_or_default()))
+/// The attributes that stand for a background or a font, and then the `style` attribute.
+fn own_styles(element: &Element) -> Vec<Statement> {
+    let sources = [("bgcolor", "background:"), ("face", "font-family:"), ("style", "")];
+    let css = sources.iter().filter_map(|(name, start)| Some(format!("{start}{}", element.attribute(name)?)));
+    css.flat_map(|css| styles::split(&css)).collect()
 }
 
 fn symbol_font(
-    declarations: &[Declaration],
+    statements: &[Statement],
     inherited: Option<&'static SymbolFont>,
 ) -> Option<&'static SymbolFont> {
-    let Some(font) = declarations.iter().rfind(|one| matches!(one.property.as_str(), "font" | "font-family"))
+    let fonts = statements.iter().rev().filter(|statement| statement.text.starts_with(['f', 'F']));
+    let mut fonts = fonts.filter_map(|statement| declarations::split(&statement.text));
+    let Some((_, value, _)) =
+        fonts.find(|(property, ..)| matches!(property.as_str(), "font" | "font-family"))
     else {
         return inherited;
     };
-    RULES.symbol_fonts.get(font.value.split(',').next()?.replace(['"', '\''], "").trim_ascii())
+    RULES
+        .symbol_fonts
+        .get(value.to_ascii_lowercase().split(',').next()?.replace(['"', '\''], "").trim_ascii())
 }
 
 /// The text that stands for a form control, or for a picture that is not drawn.
 fn replacement_text(dom: &Dom, id: usize, element: &Element) -> Option<String> {
     let attribute = |name| element.attribute(name).unwrap_or_default();
     Some(match element.tag() {
-        "img" if attribute("alt").trim_ascii().is_empty() => String::new(),
         "img" => format!("[{}]", attribute("alt").trim_ascii()),
         "input" => match attribute("type").to_ascii_lowercase().as_str() {
             "checkbox" | "radio" => if element.attribute("checked").is_some() { "☑" } else { "☐" }.to_owned(),

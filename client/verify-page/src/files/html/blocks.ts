@@ -1,51 +1,38 @@
-// Decides where a divider ends a block of text.
+// Decides where a very long block of text is divided.
 //
 // Chromium takes quadratic time for a block with many changes of direction or script, or with Thai that has no spaces.
-// A divider goes where a line ends anyway, if there is such a place before the next limit.
-//
-// A divider also clears floats. A second float can drop below the first, and WebKit lets a line above grow into it.
+// A block ends where a line does anyway, if there is such a place before the next limit. No divider stands between two
+// elements, since it would take a cell of their grid: the second element becomes a block instead.
 
-import { LIMITS } from "./rules.ts";
+import { ELEMENTS, LIMITS } from "./rules.ts";
 
-export type Placement = "inline" | "ownLine" | "float";
+/** Measures the current block: each element, and each character but spaces and line ends. */
+export class BlockCounter {
+  length = 0;
+  private allowance: number;
 
-/** What the current block has so far. */
-export class Block {
-  /** Each element, and each character but spaces and line ends. */
-  private total: number;
-  private followsLineEnd = false;
-  private inherited: number;
-  private floatCount: number;
-
-  /** `inherited` precedes the current element, which the sender's styles may have made inline. */
-  constructor(inherited = 0, floatCount = 0) {
-    this.inherited = inherited;
-    this.floatCount = floatCount;
-    this.total = inherited;
+  /** `allowance` is how much of the mail passes uncounted, so that an ordinary letter is never divided. */
+  constructor(allowance = 0) {
+    this.allowance = allowance;
   }
 
-  /** Counts an element or a text that is not blank. Returns whether a divider must precede it. */
-  addNode(placement: Placement): boolean {
-    const isLong = this.total - this.inherited >= LIMITS.blockAtLineEnd || this.total >= LIMITS.blockAtNewline;
-    const startsLine = placement === "ownLine" || this.followsLineEnd;
-    const isFull =
-      (placement !== "float" && ((isLong && startsLine) || this.floatCount > 1)) || this.total >= LIMITS.block;
-    if (isFull) this.reset();
-    this.total++;
-    if (placement === "float") this.floatCount++;
-    this.followsLineEnd = false;
+  /**
+   * Starts an element, and returns whether it must be a block of its own. The sender may hide the element, so the
+   * block around it resumes afterwards.
+   */
+  enter(tag: string): boolean {
+    const limit = ELEMENTS.blocks.has(tag) ? LIMITS.blockAtElement : LIMITS.blockAtInlineElement;
+    const isFull = this.length >= limit && tag !== "br";
+    if (isFull) this.length = 0;
+    this.count();
     return isFull;
   }
 
-  /** The state at the start of an element's content. */
-  enter(placement: Placement): Block {
-    return new Block(this.total, placement === "float" ? 0 : this.floatCount);
-  }
-
-  /** Counts an element's content. One with a divider is a block, so counting too much of it is safe. */
-  addContent(content: Block, endsLine: boolean): void {
-    this.total = Math.max(this.total, content.total);
-    this.followsLineEnd = endsLine;
+  /** Whether a divider takes the place of the next `<br>`. */
+  dividesAtBreak(): boolean {
+    const isFull = this.length >= LIMITS.blockAtBreak;
+    if (isFull) this.length = 0;
+    return isFull;
   }
 
   /** Counts a text, and returns the pieces between its dividers. The default limit is that of plain text. */
@@ -54,18 +41,18 @@ export class Block {
     let [start, index, previous] = [0, 0, ""];
     for (const letter of text) {
       const isAfterSpace = previous === " " && (letter < "0" || letter > "9");
-      if (this.total >= (previous === "\n" ? limitAtNewline : isAfterSpace ? LIMITS.blockAtSpace : LIMITS.block)) {
+      if (this.length >= (previous === "\n" ? limitAtNewline : isAfterSpace ? LIMITS.blockAtSpace : LIMITS.block)) {
         pieces.push(text.slice(start, index));
-        this.reset();
-        start = index;
+        [this.length, start] = [0, index];
       }
-      if (letter !== " " && letter !== "\n") this.total++;
+      if (letter !== " " && letter !== "\n") this.count();
       [index, previous] = [index + letter.length, letter];
     }
     return [...pieces, text.slice(start)];
   }
 
-  private reset(): void {
-    [this.total, this.inherited, this.floatCount, this.followsLineEnd] = [0, 0, 0, false];
+  private count(): void {
+    if (this.allowance > 0) this.allowance--;
+    else this.length++;
   }
 }

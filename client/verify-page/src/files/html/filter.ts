@@ -1,34 +1,39 @@
-// Filters a mail's HTML into a letter that hides no word, for a browser to lay out with client/mime/letter/letter.css.
+// Filters a mail's HTML into a letter: the sender's layout on one sheet, with words in the page's ink.
 //
-// client/mime/src/mail_viewer/html writes the same bytes for the recipient, from the same table
-// (test/letter-vectors.test.ts). The output has only allowed elements and attributes, with all text escaped, so nothing
-// in it can run or load.
+// The filter passes or drops layout, and computes neither cascade nor layout. The browser does that in a shadow root,
+// which client/mime/letter/letter.css fits into the page. client/mime/src/mail_viewer/html writes the same bytes for
+// the recipient, from the same table (test/letter-vectors.test.ts). The output has only allowed elements and
+// attributes, with all text escaped, so nothing in it can run or load. `sheetStyle` in the table explains the `x-` marks.
 
 import { html } from "parse5";
 
 import { Invalid } from "../../errors.ts";
-import { Block, type Placement } from "./blocks.ts";
-import { type CellSpan, limitSpans } from "./merged-cells.ts";
+import { BlockCounter } from "./blocks.ts";
+import { isLongerThan, splitDeclaration } from "./declarations.ts";
+import { mediaHolds } from "./media.ts";
+import { Outline } from "./outline.ts";
 import { attribute, BoundedParser, type Element, findElements, type ParentNode, textOf } from "./parser.ts";
 import {
-  allowsAttribute,
-  ATTRIBUTES_AS_STYLES,
+  BLANK_PICTURES,
   ELEMENTS,
+  frameMarkup,
   LIMITS,
   PATTERNS,
+  SHEET_STYLE,
   SYMBOL_FONTS,
   type SymbolFont,
 } from "./rules.ts";
-import { type Declaration, parseDeclarations, type SelectorTargets, StyleFilter, tagClass } from "./styles.ts";
-import { asciiLowercase, escapeHtml, textMarkup, trimAscii } from "./text.ts";
+import { writtenTag } from "./selectors.ts";
+import { splitCss, type Statement, StyleFilter } from "./styles.ts";
+import { asciiLowercase, escapeHtml, textMarkup, toUnicode, trimAscii } from "./text.ts";
 
 /** A longer base would be repeated in every link, and is ignored. */
 const MAX_BASE_URL_LENGTH = 128;
 /** How much is shown of the address in a `mailto:` or `tel:` link. */
 const MAX_ADDRESS_LENGTH = 100;
-/** A hidden or moved cell would shift the others under a merged one. */
-const PINNED_STYLE = "display:revert!important;vertical-align:top!important";
-const DIVIDER = '<data class="divider"></data>';
+const DIVIDER = "<x-br></x-br>";
+/** How each letter's markup starts. The root's marks follow, once they are known. */
+const ROOT_START = "<m-html";
 
 /** Gives the `data:` URL of a picture that is to be drawn. */
 type ResolvePicture = (url: string) => string | undefined;
@@ -37,10 +42,10 @@ type ResolvePicture = (url: string) => string | undefined;
 export class HtmlFilter {
   /** The hosts and addresses that links lead to, and an ellipsis if there are more. */
   readonly links: string[] = [];
+  readonly styles = new StyleFilter();
+  readonly blocks = new BlockCounter(LIMITS.undividedCharacters);
+  readonly resolvePicture: ResolvePicture;
   private readonly parser = new BoundedParser();
-  private readonly styles = new StyleFilter();
-  private partCount = 0;
-  private readonly resolvePicture: ResolvePicture;
 
   constructor(resolvePicture: ResolvePicture) {
     this.resolvePicture = resolvePicture;
@@ -50,8 +55,7 @@ export class HtmlFilter {
   letter(source: string): string | undefined {
     try {
       // Parsers differ within these elements, and would disagree on what is text. Unknown elements they parse alike.
-      const document = this.parser.parse(source.replace(PATTERNS.ambiguousTag, "$1x-$2"));
-      return new Walker(document, this.styles, this.resolvePicture, this.links).write(++this.partCount);
+      return new Walker(this.parser.parse(source.replace(PATTERNS.ambiguousTag, "$1x-$2")), this).write();
     } catch (error) {
       if (error instanceof Invalid) return undefined;
       throw error;
@@ -60,98 +64,146 @@ export class HtmlFilter {
 }
 
 class Walker {
-  private readonly spans = new Map<Element, CellSpan>();
-  private readonly targets: SelectorTargets = { elementCount: 0, names: new Set() };
-  private readonly baseUrl: URL | undefined;
-  private block = new Block();
-  private hasContent = false;
-  private out = "";
   private readonly document: ParentNode;
-  private readonly styles: StyleFilter;
-  private readonly resolvePicture: ResolvePicture;
-  private readonly links: string[];
+  private readonly filter: HtmlFilter;
+  private readonly baseUrl: URL | undefined;
+  private readonly outline: Outline;
+  private hasContent = false;
+  /** Whether no word has followed the last block or `<br>`. */
+  private isLineEmpty = true;
+  private sheet = "";
+  /** The same markup without the pictures' data. */
+  private ruler = "";
+  /** The text without tags, for a browser that lacks declarative shadow roots. */
+  private fallback = "";
 
-  constructor(document: ParentNode, styles: StyleFilter, resolvePicture: ResolvePicture, links: string[]) {
+  constructor(document: ParentNode, filter: HtmlFilter) {
     this.document = document;
-    this.styles = styles;
-    this.resolvePicture = resolvePicture;
-    this.links = links;
+    this.filter = filter;
     const [base] = findElements(document, "base").flatMap((element) => attribute(element, "href") ?? []);
     this.baseUrl = base !== undefined && base.length <= MAX_BASE_URL_LENGTH ? parseUrl(base) : undefined;
+    this.outline = new Outline(document);
   }
 
-  write(partNumber: number): string {
+  write(): string {
+    const { styles, blocks } = this.filter;
+    [styles.needsSheet, styles.isPositioned, blocks.length] = [this.outline.hasSplitTable, false, 0];
     this.writeChildren(this.document, undefined);
-    const sheets = findElements(this.document, "style")
-      .filter((style) => style.namespaceURI === html.NS.HTML)
-      .filter((style) => PATTERNS.screenMedia.test(attribute(style, "media") ?? ""))
-      .map((style) => this.styles.sheet(textOf(style), `.letter .p${partNumber}`, this.targets));
-    // No end tag of the sender's can close an article or a section, since neither is kept.
-    const section = `<section class="p${partNumber}">${this.out}</section>`;
-    return this.hasContent ? `<article class="letter"><style>${sheets.join("")}</style>${section}</article>` : "";
+    const css = findElements(this.document, "style")
+      .filter((style) => style.namespaceURI === html.NS.HTML && mediaHolds(attribute(style, "media") ?? ""))
+      .map((style) => styles.sheet(textOf(style), this.outline))
+      .join("");
+    const marks = `x-root${styles.needsSheet ? "" : " x-flowing"}${styles.isPositioned ? " x-positioned" : ""}`;
+    // No end tag of the sender's can close the template, or an element around it.
+    const host = (markup: string, fallback: string): string =>
+      `<div><template shadowrootmode="open"><style>${SHEET_STYLE}</style><style>${css}</style>` +
+      `${ROOT_START} ${marks}${markup.slice(ROOT_START.length)}</template>${fallback}</div>`;
+    if (!this.hasContent) return "";
+    return frameMarkup(!styles.needsSheet, host(this.ruler, ""), host(this.sheet, `<p>${this.fallback}</p>`));
+  }
+
+  private append(markup: string): void {
+    this.sheet += markup;
+    this.ruler += markup;
   }
 
   private writeChildren({ childNodes }: ParentNode, font: SymbolFont | undefined): void {
     for (const node of childNodes) {
-      if ("value" in node) this.writeText(node.value, font);
+      if ("value" in node) this.writeText(font ? toUnicode(node.value, font) : node.value);
       else if ("tagName" in node && !ELEMENTS.droppedWithContent.has(node.tagName)) this.writeElement(node, font);
     }
   }
 
-  private writeText(text: string, font: SymbolFont | undefined): void {
+  private writeText(text: string): void {
     this.hasContent ||= /[^\t\n\f\r \u00a0]/.test(text);
-    if (trimAscii(text) !== "" && this.block.addNode("inline")) this.out += DIVIDER;
-    const pieces = this.block.split(text, LIMITS.blockAtNewline);
-    this.out += pieces.map((piece) => textMarkup(piece, font)).join(DIVIDER);
+    // The white space between elements must not get a divider.
+    if (trimAscii(text) === "") {
+      this.append(text);
+      return;
+    }
+    for (const [index, piece] of this.filter.blocks.split(text, LIMITS.blockAtNewline).entries()) {
+      if (index > 0) this.writeDivider();
+      this.append(textMarkup(piece));
+      this.fallback += `${escapeHtml(piece)} `;
+      this.isLineEmpty = false;
+    }
+  }
+
+  private writeDivider(): void {
+    this.append(DIVIDER);
+    this.endLine();
+  }
+
+  private endLine(): void {
+    if (!this.isLineEmpty) this.fallback += "</p><p>";
+    this.isLineEmpty = true;
   }
 
   private writeElement(element: Element, inheritedFont: SymbolFont | undefined): void {
-    const declarations = ownDeclarations(element);
-    const [tag, placement] = this.writeStartTag(element, declarations);
-    const outerBlock = this.block;
-    this.block = isNeverInline(tag) ? new Block() : outerBlock.enter(placement);
+    const { blocks } = this.filter;
+    if (element.tagName === "br" && !this.isLineEmpty && blocks.dividesAtBreak()) {
+      this.writeDivider();
+      return;
+    }
+    const statements = ownStyles(element);
+    const outerLength = blocks.length;
+    const isOwnBlock = blocks.enter(element.tagName);
+    const tag = this.writeStartTag(element, statements, isOwnBlock);
     const text = tag === "img" ? undefined : replacementText(element);
-    if (text === undefined) this.writeChildren(element, symbolFont(declarations, inheritedFont));
-    else this.writeText(text, undefined);
-    this.writeEndTag(tag, outerBlock);
-  }
-
-  private writeEndTag(tag: string, outerBlock: Block): void {
-    const inlineContent = isNeverInline(tag) ? new Block() : this.block;
-    this.block = outerBlock;
-    this.block.addContent(inlineContent, tag === "br" || ELEMENTS.blocks.has(tag));
-    if (!ELEMENTS.withoutEndTag.has(tag)) this.out += `</${tag}>`;
+    if (text === undefined) this.writeChildren(element, symbolFont(statements, inheritedFont));
+    else this.writeText(text);
+    if (tag === "br" || (ELEMENTS.blocks.has(element.tagName) && !["td", "th"].includes(tag))) this.endLine();
+    if (!ELEMENTS.withoutEndTag.has(tag)) this.append(`</${tag}>`);
+    // A divider within the element does not end the block around it.
+    blocks.length = Math.max(outerLength, isOwnBlock ? 0 : blocks.length);
   }
 
   /** Returns the tag that the element has become. */
-  private writeStartTag(element: Element, declarations: Declaration[]): [tag: string, Placement] {
-    const picture = element.tagName === "img" ? this.resolvePicture(pictureUrl(element)) : undefined;
-    const tag = element.tagName === "img" && picture === undefined ? "span" : writtenTag(element);
-    if (["thead", "tbody", "tfoot"].includes(tag)) limitSpans(element, this.spans);
-    const span = this.spans.get(element);
-    let style = this.styles.declarations(declarations, !ELEMENTS.tableParts.has(tag));
-    if (span) style += (style && ";") + PINNED_STYLE;
-    const placement = placementOf(element, tag, style);
-    if (!ELEMENTS.tableParts.has(tag) && this.block.addNode(placement)) this.out += DIVIDER;
-    // A float within a word would be laid over it.
-    const isAligned = ["table", "img"].includes(tag) && attribute(element, "align") !== undefined;
-    if (style.includes("float:") || isAligned) this.out += "<wbr>";
-    this.out += `<${tag}`;
-    if (picture !== undefined) {
-      this.hasContent = true;
-      this.writeAttribute("src", picture);
-      // A browser would draw `alt` in place of a damaged picture, and clip it.
-      this.writeAttribute("aria-label", attribute(element, "alt") ?? "");
-    }
+  private writeStartTag(element: Element, statements: Statement[], isOwnBlock: boolean): string {
+    const { styles, resolvePicture } = this.filter;
+    const trimmed = (name: string): string => trimAscii(attribute(element, name) ?? "");
+    const picture = element.tagName === "img" ? resolvePicture(pictureUrl(element)) : undefined;
+    const isDescribed = element.tagName === "img" && picture === undefined && trimmed("alt") !== "";
+    const tag = element.namespaceURI !== html.NS.HTML ? "span" : isDescribed ? "m-img" : writtenTag(element.tagName);
+    this.append(`<${tag}`);
+    if (tag === "img") this.writePicture(element, picture);
     const href = attribute(element, "href");
     if (tag === "a" && href !== undefined) this.writeLink(trimAscii(href));
-    this.writeAllowedAttributes(element, span);
-    this.writeNames(element, tag);
+    for (const { name, value } of element.attrs) {
+      if (!isLongerThan(value, LIMITS.attributeBytes) && PATTERNS.attribute.test(name))
+        this.writeAttribute(name, value);
+    }
+    const shape = this.outline.shape(element);
+    const isAligned = ["left", "right"].includes(asciiLowercase(trimmed("align")));
+    styles.needsSheet ||= tag === "table" && isAligned && shape.mayBeColumn;
+    let style = styles.attribute(statements, shape.mayBeColumn);
+    const isWide = ["table", "td", "th", "img", "hr"].includes(tag) && PATTERNS.wideAttribute.test(trimmed("width"));
+    if (isWide) style += `--fp-width:${trimmed("width").slice(0, 3)}px`;
     if (style) this.writeAttribute("style", style);
+    const marks = {
+      hidden: element.tagName === "dialog" && attribute(element, "open") === undefined,
+      "x-block": isOwnBlock,
+      "x-columns": tag === "table" && shape.hasColumns,
+      "x-deep": shape.levels >= LIMITS.levelsInGrid,
+      "x-wide": isWide,
+    };
+    for (const [mark, applies] of Object.entries(marks)) if (applies) this.append(` ${mark}`);
     // Parsers drop the first line break of a `<pre>`.
-    this.out += tag === "pre" ? ">\n" : ">";
-    this.targets.elementCount++;
-    return [tag, placement];
+    this.append(tag === "pre" ? ">\n" : ">");
+    return tag;
+  }
+
+  /** A missing picture keeps its room, which may be all that parts two figures. */
+  private writePicture(element: Element, url: string | undefined): void {
+    if (url === undefined) {
+      this.append(` src="${BLANK_PICTURES.small}" x-missing`);
+      return;
+    }
+    this.hasContent = true;
+    this.sheet += ` src="${url}"`;
+    this.ruler += ` src="${BLANK_PICTURES[attribute(element, "width") === undefined ? "large" : "small"]}"`;
+    // A browser would draw `alt` in place of a damaged picture, and clip it.
+    this.writeAttribute("aria-label", attribute(element, "alt") ?? "");
   }
 
   private writeLink(source: string): void {
@@ -160,50 +212,14 @@ class Walker {
     const href = url && [source, url.href].find((one) => PATTERNS.link.test(one));
     if (!url || !href) return;
     this.writeAttribute("href", href);
-    this.out += ' target="_blank" rel="noopener noreferrer"';
-    const [target, { links }] = [url.hostname || url.pathname.slice(0, MAX_ADDRESS_LENGTH), this];
+    this.append(' target="_blank" rel="noopener noreferrer"');
+    const [target, { links }] = [url.hostname || url.pathname.slice(0, MAX_ADDRESS_LENGTH), this.filter];
     if (links.length <= LIMITS.links && !links.includes(target)) links.push(links.length < LIMITS.links ? target : "…");
   }
 
-  private writeAllowedAttributes(element: Element, span: CellSpan | undefined): void {
-    for (const { name, value } of element.attrs) {
-      if (!allowsAttribute(name, value)) continue;
-      this.writeAttribute(name, span && (name === "colspan" || name === "rowspan") ? String(span[name]) : value);
-    }
-    if (element.tagName === "dialog" && attribute(element, "open") === undefined) this.out += " hidden";
-  }
-
-  /** Writes classes and ID with a prefix, so that they match nothing of the page. */
-  private writeNames(element: Element, tag: string): void {
-    const classes = tag === element.tagName ? [] : [tagClass(element.tagName)];
-    for (const name of attribute(element, "class")?.split(/[\t\n\f\r ]/) ?? []) {
-      if (!PATTERNS.name.test(name)) continue;
-      classes.push(`m-${name}`);
-      this.targets.names.add(`.${name}`);
-    }
-    if (classes.length > 0) this.writeAttribute("class", classes.join(" "));
-    const id = attribute(element, "id") ?? "";
-    if (!PATTERNS.name.test(id)) return;
-    this.writeAttribute("id", `m-${id}`);
-    this.targets.names.add(`#${id}`);
-  }
-
   private writeAttribute(name: string, value: string): void {
-    this.out += ` ${name}="${escapeHtml(value)}"`;
+    this.append(` ${name}="${escapeHtml(value)}"`);
   }
-}
-
-function placementOf(element: Element, tag: string, style: string): Placement {
-  const side = asciiLowercase(attribute(element, "align") ?? "");
-  if (style.includes("float:") || (tag === "img" && ["left", "right"].includes(side))) return "float";
-  return ELEMENTS.blocks.has(tag) ? "ownLine" : "inline";
-}
-
-const isNeverInline = (tag: string): boolean => tag === "table" || ELEMENTS.tableParts.has(tag);
-
-function writtenTag({ tagName, namespaceURI }: Element): string {
-  if (namespaceURI !== html.NS.HTML) return "span";
-  return ELEMENTS.kept.has(tagName) ? tagName : ELEMENTS.writtenAsDiv.has(tagName) ? "div" : "span";
 }
 
 function parseUrl(url: string, base?: URL): URL | undefined {
@@ -217,26 +233,24 @@ function parseUrl(url: string, base?: URL): URL | undefined {
 const pictureUrl = (image: Element): string =>
   trimAscii(attribute(image, "src") ?? "") || (/[^\t\n\f\r ]+/.exec(attribute(image, "srcset") ?? "")?.[0] ?? "");
 
-/** The attributes that stand for styles, and then the `style` attribute. */
-function ownDeclarations(element: Element): Declaration[] {
-  const hints = element.attrs.map(({ name, value }) => {
-    const property = ATTRIBUTES_AS_STYLES.get(name);
-    return property ? `${property}:${value};` : "";
+/** The attributes that stand for a background or a font, and then the `style` attribute. */
+function ownStyles(element: Element): Statement[] {
+  return Object.entries({ bgcolor: "background:", face: "font-family:", style: "" }).flatMap(([name, start]) => {
+    const value = attribute(element, name);
+    return value === undefined ? [] : splitCss(start + value);
   });
-  return parseDeclarations(hints.join("") + (attribute(element, "style") ?? ""));
 }
 
-function symbolFont(declarations: Declaration[], inherited: SymbolFont | undefined): SymbolFont | undefined {
+function symbolFont(statements: Statement[], inherited: SymbolFont | undefined): SymbolFont | undefined {
+  const declarations = statements.flatMap(({ text }) => splitDeclaration(text) ?? []);
   const font = declarations.filter(({ property }) => property === "font" || property === "font-family").pop();
-  return font ? SYMBOL_FONTS.get(trimAscii(font.value.split(",")[0]?.replace(/["']/g, "") ?? "")) : inherited;
+  if (!font) return inherited;
+  return SYMBOL_FONTS.get(trimAscii(asciiLowercase(font.value).split(",")[0]?.replace(/["']/g, "") ?? ""));
 }
 
 /** The text that stands for a form control, or for a picture that is not drawn. */
 function replacementText(element: Element): string | undefined {
-  if (element.tagName === "img") {
-    const description = trimAscii(attribute(element, "alt") ?? "");
-    return description && `[${description}]`;
-  }
+  if (element.tagName === "img") return `[${trimAscii(attribute(element, "alt") ?? "")}]`;
   if (element.tagName === "input") {
     const type = asciiLowercase(attribute(element, "type") ?? "");
     if (type === "checkbox" || type === "radio") return attribute(element, "checked") === undefined ? "☐" : "☑";

@@ -99,9 +99,6 @@ class BoundedTokenizer extends Tokenizer {
 export const attribute = ({ attrs }: Element, name: string): string | undefined =>
   attrs.find((one) => one.name === name)?.value;
 
-export const childElements = ({ childNodes }: Element, ...tags: string[]): Element[] =>
-  childNodes.flatMap((node) => ("tagName" in node && tags.includes(node.tagName) ? [node] : []));
-
 /** In document order, without the contents of templates. Repaired tags can nest deeper than the parser's stack. */
 function descendants(parent: ParentNode, depth = 0, found: Tree.ChildNode[] = []): Tree.ChildNode[] {
   ensure(depth <= MAX_DEPTH, "nested too deeply");

@@ -1,119 +1,147 @@
-// Filters declarations and style sheets by the table.
+// Splits style sheets and `style` attributes, and writes what the table passes, within the budgets of a mail.
 
-import { ELEMENTS, LIMITS, PATTERNS, SHORTHANDS, SIDES, STYLE_RULES } from "./rules.ts";
+import { utf8 } from "../../bytes.ts";
+import { type Declaration, DROPPED, filterDeclaration } from "./declarations.ts";
+import { mediaHolds } from "./media.ts";
+import type { Outline, Target } from "./outline.ts";
+import { LIMITS, PATTERNS } from "./rules.ts";
+import { filterSelectors, type Selection } from "./selectors.ts";
 import { asciiLowercase, trimAscii } from "./text.ts";
 
-/** What a style sheet of one part can select. */
-export interface SelectorTargets {
-  elementCount: number;
-  /** Each `.class` and `#id`. */
-  names: Set<string>;
+/** How many steps through the tree cost as much as one match of a selector, and how many matches one variable does. */
+const [STEPS_PER_MATCH, MATCHES_PER_REFERENCE] = [16, 16];
+
+/** The text before a `;`, `{` or `}`, without comments and with single spaces. */
+export interface Statement {
+  text: string;
+  end: string;
 }
 
-export interface Declaration {
-  property: string;
-  value: string;
-  isImportant: boolean;
-}
-
-export function parseDeclarations(css: string): Declaration[] {
-  const declarations: Declaration[] = [];
-  for (const declaration of asciiLowercase(css.replace(PATTERNS.cssComment, " ")).split(";")) {
-    const colon = declaration.indexOf(":");
-    const property = trimAscii(declaration.slice(0, Math.max(colon, 0)));
-    if (!STYLE_RULES.has(property) && !SHORTHANDS.has(property)) continue;
-    const [value = "", priority] = declaration.slice(colon + 1).split("!", 2);
-    declarations.push({ property, value, isImportant: priority !== undefined });
+export function splitCss(css: string): Statement[] {
+  const statements: Statement[] = [];
+  let pieces: string[] = [];
+  for (const piece of [...(css.match(PATTERNS.cssPiece) ?? []), ";"]) {
+    if ([";", "{", "}"].includes(piece)) {
+      statements.push({ text: trimAscii(pieces.join("")), end: piece });
+      pieces = [];
+    } else if (!PATTERNS.cssBlank.test(piece)) {
+      pieces.push(piece);
+    } else if (!pieces.at(-1)?.endsWith(" ")) {
+      pieces.push(" ");
+    }
   }
-  const kept = declarations.slice(0, LIMITS.declarationsPerBlock);
-  // What a float is written as must overrule every `display` but `none`, as the float would.
-  const isHidden = trimAscii(kept.filter(({ property }) => property === "display").pop()?.value ?? "") === "none";
-  const rank = ({ property }: Declaration): number => Number(["float", "position"].includes(property) !== isHidden);
-  return kept.sort((a, b) => rank(a) - rank(b));
+  return statements;
 }
 
 /** Filters the styles of one mail, within the limits that its parts share. */
 export class StyleFilter {
-  private remainingBytes = LIMITS.styleBytes;
+  /** Whether the current part has a declaration that needs the sheet's fixed width. */
+  needsSheet = false;
+  /** Whether the current part takes a box out of the flow. */
+  isPositioned = false;
+  /** Mails repeat their declarations many times. */
+  private readonly cache = new Map<string, Declaration>();
+  private writtenBytes = 0;
   /** A browser may try each selector on each element. */
-  private remainingSelectorMatches = LIMITS.selectorMatches;
+  private selectorMatches = 0;
+  private generatedBytes = 0;
+  /** By how much variables that refer to others can lengthen a value. */
+  private variableBytes = 0;
 
-  declarations(declarations: Declaration[], mayFloat: boolean): string {
-    if (this.remainingBytes <= 0 || this.remainingSelectorMatches <= 0) return "";
-    const written = declarations.flatMap((declaration) =>
-      longhandTokens(declaration)
-        .flatMap(([property, token]) => filterToken(property, token, mayFloat)?.split(";") ?? [])
-        .map((one) => (declaration.isImportant ? `${one}!important` : one)),
-    );
-    const block = written.join(";");
-    this.remainingBytes -= block.length;
-    return block;
-  }
-
-  /** Keeps the rules at the top level, and confines them to `scope`. That drops every at-rule with its content. */
-  sheet(css: string, scope: string, targets: SelectorTargets): string {
-    let [out, depth, prelude] = ["", 0, ""];
-    for (const [, before = "", brace] of css.replace(PATTERNS.cssComment, " ").matchAll(/([^{}]*)([{}]|$)/g)) {
-      if (brace === "{") {
-        if (depth++ === 0) prelude = before.slice(before.lastIndexOf(";") + 1);
-      } else {
-        if (depth === 1 && (before || brace) && !prelude.includes("@"))
-          out += this.rule(prelude, before, scope, targets);
-        depth = Math.max(depth - 1, 0);
-      }
+  attribute(statements: Statement[], mayBeColumn: boolean): string {
+    let out = "";
+    for (const { text, end } of statements.slice(0, LIMITS.declarationsPerBlock)) {
+      if (end === "{") break;
+      out += this.declaration(text, { count: 1, mayBeColumn });
     }
     return out;
   }
 
-  private rule(prelude: string, source: string, scope: string, targets: SelectorTargets): string {
-    const selectors = prelude.split(",").flatMap((selector) => filterSelector(trimAscii(selector), targets) ?? []);
-    const block = selectors.length > 0 ? this.declarations(parseDeclarations(source), false) : "";
+  sheet(css: string, outline: Outline): string {
+    // No `<` can end the style element.
+    return this.block(splitCss(css).reverse(), outline, undefined, 0).replaceAll("<", "\\3c ");
+  }
+
+  private isExhausted(): boolean {
+    return (
+      this.writtenBytes >= LIMITS.styleBytes ||
+      this.selectorMatches >= LIMITS.selectorMatches ||
+      this.generatedBytes >= LIMITS.generatedBytes
+    );
+  }
+
+  /** Writes the statements up to the end of the current block. The next one is the last of `pending`. */
+  private block(pending: Statement[], outline: Outline, scope: Selection | undefined, depth: number): string {
+    let [out, declarationCount] = ["", 0];
+    for (let statement = pending.pop(); statement; statement = pending.pop()) {
+      const { text, end } = statement;
+      if (end === "{") {
+        const rule = this.rule(text, pending, outline, scope, depth + 1);
+        if (rule === undefined) skipBlock(pending);
+        else out += rule;
+      } else if (PATTERNS.layer.test(text)) {
+        out += `${text};`;
+      } else if (scope && declarationCount++ < LIMITS.declarationsPerBlock) {
+        out += this.declaration(text, scope.target);
+      }
+      if (end === "}" && depth > 0) break;
+    }
+    return out;
+  }
+
+  /** Absent if the rule is dropped, and its block is still to be read. */
+  private rule(
+    prelude: string,
+    pending: Statement[],
+    outline: Outline,
+    scope: Selection | undefined,
+    depth: number,
+  ): string | undefined {
+    if (depth > LIMITS.nestedRules || this.isExhausted()) return undefined;
+    const [, atRule, condition = ""] = /^@(media|supports)(.*)/s.exec(asciiLowercase(prelude)) ?? [];
+    if (atRule) {
+      const holds = atRule === "media" ? mediaHolds(condition) : !trimAscii(condition).startsWith("not");
+      return holds ? this.block(pending, outline, scope, depth) : undefined;
+    }
+    if (PATTERNS.layer.test(prelude)) return `${prelude}{${this.block(pending, outline, scope, depth)}}`;
+    const selection = filterSelectors(prelude, outline, scope?.steps);
+    const { selectors, target, steps } = selection;
+    if (selectors.length === 0) return undefined;
+    const block = this.block(pending, outline, selection, depth);
     if (block === "") return "";
-    this.remainingSelectorMatches -= selectors.length * targets.elementCount;
-    if (this.remainingSelectorMatches <= 0) return "";
-    return `${selectors.map((selector) => `${scope} ${selector}`).join(",")}{${block}}`;
+    const elements = outline.targets.get("*")?.count ?? 0;
+    this.selectorMatches +=
+      selectors.length * elements + Math.min(target.count, elements) * Math.floor(steps / STEPS_PER_MATCH);
+    return this.isExhausted() ? "" : `${selectors.join(",")}{${block}}`;
+  }
+
+  private declaration(source: string, target: Target): string {
+    if (source === "" || this.isExhausted()) return "";
+    const { css, flow, generatedBytes, references } = this.cache.get(source) ?? this.filterNew(source);
+    this.needsSheet ||= flow === "never" || (flow === "alone" && target.mayBeColumn);
+    this.isPositioned ||= css.startsWith("position:var(");
+    this.writtenBytes += utf8(css).length;
+    this.generatedBytes += generatedBytes * target.count;
+    this.selectorMatches += references * MATCHES_PER_REFERENCE * target.count;
+    return css;
+  }
+
+  private filterNew(source: string): Declaration {
+    let declaration = filterDeclaration(source);
+    if (source.startsWith("--") && declaration.references > 0) {
+      const longestValue = this.variableBytes + LIMITS.valueBytes;
+      const expanded = longestValue * declaration.references + utf8(source).length;
+      if (expanded <= LIMITS.variableBytes) this.variableBytes = expanded - LIMITS.valueBytes;
+      else declaration = DROPPED;
+    }
+    this.cache.set(source, declaration);
+    return declaration;
   }
 }
 
-/** Each token of the value with its property. A shorthand for four sides gives one token to each. */
-function longhandTokens({ property, value }: Declaration): [property: string, token: string][] {
-  const tokens = value.match(PATTERNS.valueToken)?.slice(0, LIMITS.tokensPerValue) ?? [];
-  const longhand = SHORTHANDS.get(property);
-  if (longhand === undefined) return tokens.map((token) => [property, token]);
-  const [top = "", right = top, bottom = top, left = right] = tokens;
-  return [top, right, bottom, left].map((token, side) => [longhand.replace("*", SIDES[side] ?? ""), token]);
+function skipBlock(pending: Statement[]): void {
+  for (let depth = 1; depth > 0 && pending.length > 0;) {
+    const end = pending.pop()?.end;
+    depth += Number(end === "{") - Number(end === "}");
+  }
 }
-
-function filterToken(property: string, token: string, mayFloat: boolean): string | undefined {
-  const write = (text: string): string | undefined => {
-    const rule = STYLE_RULES.get(property)?.find(({ value }) => value.test(text));
-    return rule?.[mayFloat ? "write" : "writeInFlow"].replaceAll("@", property).replaceAll("$", text);
-  };
-  // Attributes and old mails give lengths without a unit.
-  return write(token) ?? (/^[0-9.]+$/.test(token) ? write(`${token}px`) : undefined);
-}
-
-/** Absent if the selector is not allowed, or names a class or ID that no element has. */
-function filterSelector(selector: string, targets: SelectorTargets): string | undefined {
-  if (selector === "" || selector.startsWith(">") || selector.endsWith(">")) return undefined;
-  const tokens = selector.match(PATTERNS.selectorToken)?.slice(0, LIMITS.tokensPerSelector) ?? [];
-  const isName = (token: string): boolean => /^[.#]/.test(token);
-  if (tokens.join("") !== selector || tokens.some((token) => isName(token) && !targets.names.has(token)))
-    return undefined;
-  const written = tokens.map((token) => {
-    if (isName(token)) return `${token.charAt(0)}m-${token.slice(1)}`;
-    if (/^[:*>]/.test(token)) return token;
-    return trimAscii(token) === "" ? " " : typeSelector(asciiLowercase(token));
-  });
-  return written.join("");
-}
-
-/** Selects what the sender wrote with this tag, whatever it has become. */
-function typeSelector(tag: string): string {
-  if (tag === "div" || tag === "span") return `${tag}:where(:not([class^=t-]))`;
-  if (tag === "img") return ":where(img,.t-img)";
-  return ELEMENTS.kept.has(tag) ? tag : `:where(.${tagClass(tag)})`;
-}
-
-/** The class of an element that is not kept. */
-export const tagClass = (tag: string): string => `t-${tag.replace(/[^A-Za-z0-9]/gu, "-")}`;

@@ -1,5 +1,8 @@
 //! Tests that every part of a mail is displayed or listed, and that its character set is decoded correctly.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 use super::PickupGateway;
 use super::opened_mail::{GIF, PDF, base64_part, multipart, page_text, part, sample_mail};
 
@@ -107,7 +110,10 @@ async fn pictures_that_are_not_drawn_are_reported() {
     );
     let opened = PickupGateway::new().await.view(mail).await;
     assert_eq!(opened.names(), ["Attachment 1.svg", "Attachment 2.gif", "a.gif", "Other version.txt"]);
-    assert_eq!(opened.text().matches("src=\"data:image/gif").count(), 2);
+    assert_eq!(
+        opened.text().matches(&format!("src=\"data:image/gif;base64,{}", STANDARD.encode(GIF))).count(),
+        2
+    );
     assert_eq!(opened.omissions(), [page_text("remote-pictures"), page_text("pictures")]);
 }
 

@@ -21,13 +21,15 @@ fn letter(opened: &OpenedMail) -> &str {
 
 /// The letters imitate what these programs write.
 #[tokio::test]
-async fn ordinary_letters_appear_once_without_a_notice() {
+async fn ordinary_letters_flow_and_appear_once_without_a_notice() {
     let pickup = PickupGateway::new().await;
     for name in ["apple", "billing", "gmail", "outlook", "thunderbird"] {
         let path = format!("src/frontends/pickup_pages/tests/inputs/letters/{name}.eml");
         let opened =
             pickup.view(std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()).await;
-        let text = letter(&opened);
+        assert!(opened.page.contains("<article class=\"letter flowing\""), "{name}");
+        // The sheet's shadow root, which follows the ruler's.
+        let text = letter(&opened).rsplit_once("<template").unwrap().1.split_once("</template>").unwrap().0;
         assert!(text.matches(" Roth,").count() == 1 && !text.contains("MIME"), "{name}: {text}");
         assert!(opened.omissions().is_empty(), "{name}");
     }
@@ -44,9 +46,11 @@ async fn the_page_has_the_exhibits_markup() {
     .unwrap();
     let vector = vectors.iter().find(|vector| vector["name"] == "hidden words").unwrap();
     let opened = pickup.view(vector["mail"].as_str().unwrap()).await;
-    opened.assert_text(&["<main>", &format!("</dl>{}", vector["letters"][0].as_str().unwrap())]);
+    // The vectors leave out the filter's own style sheet.
+    let markup = format!("</dl>{}", vector["letters"][0].as_str().unwrap());
+    opened.assert_text(&markup.split("<style></style>").collect::<Vec<_>>());
     assert!(opened.page.contains(&format!("{LETTER_STYLE}</style></head>")));
-    assert!(opened.page.contains("content=\"width=device-width\""));
+    assert!(opened.page.contains("content=\"width=device-width, initial-scale=1\""));
 }
 
 #[tokio::test]
