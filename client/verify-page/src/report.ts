@@ -115,7 +115,7 @@ export type Omission =
   | "tooLong";
 
 /** A reason why the recipient may have seen a text differently. */
-export type Remark = "html" | "charset" | "direction" | "encodedBlock" | "file" | "stray" | "long";
+export type Remark = "html" | "columns" | "charset" | "direction" | "encodedBlock" | "file" | "stray" | "long";
 
 export interface Span {
   text: string;

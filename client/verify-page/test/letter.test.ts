@@ -239,6 +239,11 @@ test("remarks on characters that may look different", () => {
     assert.deepEqual(outlines(part(`text/plain; charset=${charset}`, body)), [expected]);
 });
 
+test("remarks on plain text with columns, which older gateways did not keep", () => {
+  const remarksOn = (text: string): string[] | undefined => read(part("text/plain", text)).sections[0]?.remarks;
+  assert.deepEqual(["Rent\t900", "Rent  900", "Pay it.  Thanks"].map(remarksOn), [["columns"], ["columns"], []]);
+});
+
 test("draws and lists embedded pictures", () => {
   const url = "data:image/gif;base64,R0lG\nODlh";
   const html = `<style>p{background:url(${url})}v\\:*{behavior:url(#default#VML)}@font-face{src:url(a.woff)}</style>

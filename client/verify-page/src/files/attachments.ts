@@ -11,6 +11,7 @@ import { preferredPart } from "./alternatives.ts";
 import { decodeText, shortenGaps, unflow } from "./body.ts";
 import { type Entity, MAX_FIELD, MAX_LINE, parameter, token } from "./header.ts";
 import { HtmlFilter } from "./html/filter.ts";
+import { columnLines } from "./html/text.ts";
 import { decodeTransfer, field, isUuencode, type Part, parseParts } from "./parts.ts";
 import { extractPictures, PictureResolver, pictureType } from "./pictures.ts";
 import { decodeWords, hasIrregularWord, subjectOf } from "./subject.ts";
@@ -234,6 +235,7 @@ class LetterReader {
     if (/[\u202a-\u202e\u2066-\u2069]/.test(shownText)) remarks.push("direction");
     // The recipient's page extracts uuencoded files before it decodes the charset and joins flowed lines.
     if (ENCODED_BLOCK.test(shownText) || ENCODED_BLOCK.test(ascii(bytes))) remarks.push("encodedBlock");
+    if (columnLines(shownText) !== "") remarks.push("columns");
     section.content = shortenGaps(shownText);
   }
 

@@ -225,6 +225,9 @@ export const ENGLISH: Texts = {
       "cannot tell where the recipient read it. An older gateway or a mail program may have shown other words, or " +
       "put figures in other rows and columns. A sender can also hide words from one kind of browser. If that is " +
       "disputed, open this page on the recipient's kind of device.",
+    columns:
+      "A mail program or a gateway before Fairpost 0.10.0 may have shown the next text in a font in which " +
+      "its columns do not line up.",
     charset: "The character set of the next text is uncertain. The recipient may have seen other characters.",
     direction:
       "The next text has invisible characters, shown as [U+…], that can reverse the order of letters and digits.",

@@ -233,6 +233,9 @@ export const FRENCH: Texts = {
       "mots, ou placer des chiffres dans d'autres lignes et colonnes. Un expéditeur peut aussi cacher des mots à un " +
       "type de navigateur. En cas de contestation, ouvrez cette page sur un appareil du même type que celui du " +
       "destinataire.",
+    columns:
+      "Une messagerie ou une passerelle antérieure à Fairpost 0.10.0 a pu afficher le texte suivant dans " +
+      "une police où ses colonnes sont décalées.",
     charset: "Le jeu de caractères du texte suivant est incertain. Le destinataire a peut-être vu d'autres caractères.",
     direction:
       "Le texte suivant contient des caractères invisibles, notés [U+…], qui peuvent inverser l'ordre des lettres " +

@@ -239,6 +239,9 @@ export const GERMAN: Texts = {
       "Wörter gezeigt oder Zahlen in andere Zeilen und Spalten gesetzt haben. Ein Absender kann Wörter auch vor " +
       "einer bestimmten Art von Browser verbergen. Ist das strittig, öffnen Sie diese Seite auf einem Gerät wie dem " +
       "des Empfängers.",
+    columns:
+      "Ein E-Mail-Programm oder ein Gateway vor Fairpost 0.10.0 kann den folgenden Text in einer Schrift " +
+      "gezeigt haben, in der seine Spalten verrutschen.",
     charset: "Der Zeichensatz des folgenden Textes ist unsicher. Der Empfänger kann andere Zeichen gesehen haben.",
     direction:
       "Der folgende Text enthält unsichtbare Zeichen, gezeigt als [U+…], die die Reihenfolge von Buchstaben und " +

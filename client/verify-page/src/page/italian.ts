@@ -233,6 +233,9 @@ export const ITALIAN: Texts = {
       "altre parole, o collocato cifre in altre righe e colonne. Un mittente può anche nascondere parole a un tipo " +
       "di browser. In caso di contestazione, apra questa pagina su un dispositivo dello stesso tipo di quello del " +
       "destinatario.",
+    columns:
+      "Un programma di posta o un gateway precedente a Fairpost 0.10.0 può aver mostrato il testo seguente " +
+      "con un carattere in cui le colonne non sono allineate.",
     charset: "Il set di caratteri del testo seguente è incerto. Il destinatario può aver visto altri caratteri.",
     direction:
       "Il testo seguente contiene caratteri invisibili, indicati come [U+…], che possono invertire l'ordine di " +

@@ -231,6 +231,9 @@ export const SPANISH: Texts = {
       "otras palabras, o colocado cifras en otras filas y columnas. Un remitente también puede ocultar palabras a " +
       "un tipo de navegador. Si eso se discute, abra esta página en un dispositivo del mismo tipo que el del " +
       "destinatario.",
+    columns:
+      "Un programa de correo o una pasarela anterior a Fairpost 0.10.0 podría haber mostrado el texto " +
+      "siguiente con una letra en la que sus columnas no quedan alineadas.",
     charset:
       "El juego de caracteres del texto siguiente es incierto. El destinatario podría haber visto otros caracteres.",
     direction:

@@ -103,7 +103,8 @@ const HOSTILE_CONTENTS = [
   "<li><section><li>@@</section></div></section></article></td></table>@@",
 ];
 const HOSTILE_SHEET = `.narrow,.paper{display:none}@media(max-width:480px){.narrow{display:block}.wide{display:none}}
-  @media print{.paper{display:block}p{display:none}}html{height:9px;overflow:hidden}main,.letter,.sheet,h1~*,:host{display:none}
+  @media print{.paper{display:block}p{display:none}}html{height:9px;overflow:hidden}
+  main,.letter,.sheet,h1~*,:host{display:none}
   @media(prefers-color-scheme:dark){.dark{display:none}}.hover:not(:hover){display:none}
   @supports(-moz-appearance:none){.engine{display:none}}@container(width<500px){.wide{display:none}}`;
 const SELECTORS =

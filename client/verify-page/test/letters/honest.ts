@@ -75,13 +75,15 @@ class Writer {
     const grid = (): string => {
       const tracks = random.pick([`repeat(${count},1fr)`, `${width} `.repeat(count), `repeat(${count},auto)`]);
       const style = this.styled(`display:grid;grid-template-columns:${tracks};column-gap:${this.length(8)}`);
-      return `<div ${style}>${random.below(2) ? inRows("display:contents", () => "") : `<span>${rows.flat().join("</span><span>")}</span>`}</div>`;
+      const spans = `<span>${rows.flat().join("</span><span>")}</span>`;
+      return `<div ${style}>${random.below(2) ? inRows("display:contents", () => "") : spans}</div>`;
     };
     const percent = `${Math.floor(100 / count)}%`;
     const ways = [
       () => `<table cellpadding=5 border=${random.below(2)}>${tableRows("<td align=right>").join("")}</table>`,
       () =>
-        `<table ${this.styled("width:100%;border-collapse:collapse")}>${tableRows("<td style=padding:4px>").join("")}</table>`,
+        `<table ${this.styled("width:100%;border-collapse:collapse")}>` +
+        `${tableRows("<td style=padding:4px>").join("")}</table>`,
       () =>
         tableRows(`<td width=${percent}>`)
           .map((row) => `<table width=100%>${row}</table>`)
@@ -95,7 +97,9 @@ class Writer {
       () => inRows("white-space:nowrap", () => `display:inline-block;width:${width};vertical-align:top`, "span"),
       () => inRows("margin:0", () => `display:inline-block;min-width:${width}`, "span"),
       () =>
-        `<div style=display:table>${inRows("display:table-row", () => `display:table-cell;padding-inline:${this.length(8)}`)}</div>`,
+        "<div style=display:table>" +
+        inRows("display:table-row", () => `display:table-cell;padding-inline:${this.length(8)}`) +
+        "</div>",
       () =>
         inRows(
           "position:relative;height:24px",
@@ -120,7 +124,8 @@ class Writer {
       () => `<div data-group ${this.styled("display:flex;justify-content:space-between")}><b>@@ 2</b><b>%%</b></div>`,
       () => `<p style=overflow:hidden>@@ 4<span ${this.styled("float:right")}>%%</span></p>`,
       () =>
-        `<p>@@ <span ${generated('content:"−"')}>%%</span> $18<span ${this.styled("font-size:.7em;position:relative;top:-.4em")}>75</span></p>`,
+        `<p>@@ <span ${generated('content:"−"')}>%%</span> ` +
+        `$18<span ${this.styled("font-size:.7em;position:relative;top:-.4em")}>75</span></p>`,
       () => `<p data-label=${this.name("g")} ${generated('content:attr(data-label) " "')}>@@</p>`,
       () => `<ol style=list-style:none><li ${generated('counter-increment:c 7000;content:"g" counter(c) " "')}>@@</ol>`,
       () => `<div ${this.styled("display:none")}>@@</div><p hidden>@@</p><p>@@</p>`,
@@ -142,7 +147,8 @@ const CONTENTS = [
   "<p>@@ <span style=text-decoration:line-through>%%</span> %% <s>@@</s> <em>@@</em> <cite>@@</cite></p>",
   "<table data-group cellpadding=4><tr><td rowspan=2>@@<td>%%<td>%%<tr><td colspan=2>@@</table>",
   `<table data-group cellpadding=3><tr>${"<th>@@".repeat(9)}<tr>${"<td nowrap>%% €".repeat(9)}</table>`,
-  `<table data-group width=100%><tr><td>@@ @@<td nowrap>-${"&nbsp;".repeat(12)} %% €<tr><td>@@<td nowrap>- 1 %% €</table>`,
+  `<table data-group width=100%><tr><td>@@ @@<td nowrap>-${"&nbsp;".repeat(12)} %% €` +
+    "<tr><td>@@<td nowrap>- 1 %% €</table>",
   "<p><!--[if mso]><b>@@</b><![endif]--><!--[if !mso]><!--><a href=https://a.example " +
     "style='display:inline-block;padding:10px 20px;background:#064;color:#fff'>@@ @@</a><!--<![endif]--></p>",
   "<p class=MsoNormal>@@ <!--[if supportFields]>MERGEFIELD<![endif]-->%%<o:p></o:p></p>",

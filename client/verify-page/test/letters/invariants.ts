@@ -89,7 +89,7 @@ function movedFigures(original: Cell[], shown: Cell[]): string[] {
   });
 }
 
-/** 1. Every view has the words of the original in their rows and columns, and so have both PDFs. Nothing is warned of. */
+/** 1. Every view has the words of the original in their rows and columns, both PDFs have them, and none warns. */
 export async function checkHonest(engine: Engine, html: string, { hasFullSize = false } = {}): Promise<string[]> {
   const originalSource = { page: originalPage(html), isOriginal: true };
   const [original] = await call(engine, "read", originalSource, [SCREEN.width]);
@@ -128,7 +128,7 @@ export async function checkHonest(engine: Engine, html: string, { hasFullSize = 
   return faults;
 }
 
-/** 2. The recipient can read each word of the exhibit, or the exhibit warns. The page around the letter is untouched. */
+/** 2. The recipient can read each word of the exhibit, or the exhibit warns. The page around it is untouched. */
 export async function checkHostile(engine: Engine, html: string, { isWarnedOf = false } = {}): Promise<string[]> {
   const sources = sourcesOf(htmlMail(html));
   const views = await readViews(engine, "recipient", sources.recipient, [PHONE_WIDTH, DESKTOP_WIDTH]);

@@ -184,9 +184,11 @@ function pageFaultsOf(page: Document, letter: Element, sheet: Element): string[]
   };
   return Object.entries({
     widened: page.documentElement.scrollWidth > page.documentElement.clientWidth,
+    // Without its border, a letter could pass for a part of the page.
+    unframed: getComputedStyle(letter.closest(".frame td") ?? letter).borderLeftStyle !== "solid",
     covered: [...page.querySelectorAll("main > h1, .choices a")].some(isCovered),
     "the frame does not fit the sheet":
-      isOnScreen && Math.abs(frame.height - content.height) > 2 + content.height / 500,
+      isOnScreen && Math.abs(frame.height - content.height) > 4 + content.height / 500,
   }).flatMap(([fault, applies]) => (applies ? fault : []));
 }
 

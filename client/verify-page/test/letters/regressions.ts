@@ -20,7 +20,8 @@ export const HONEST_REGRESSIONS = [
       (display) => `<p>12<span style='display:${display}'>40.00</span>`,
     ),
     "<p style='display:inline-grid;grid-template-columns:1fr 1fr;gap:9px'><span>12</span><span>42.00</span>",
-    "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2><p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4</i>",
+    "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2>",
+    "<p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4</i>",
     // Indentation is not taken for attributes.
     `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1</p>`,
     // The original has a scroll bar for these.
@@ -28,7 +29,8 @@ export const HONEST_REGRESSIONS = [
     "<table style='width:100%;margin-left:40px'><td>w5<td align=right>1,260.00</table>",
   ].join(""),
   // Wrappers that are narrower than their table, and a float that is longer than a page.
-  `<div style=max-width:500px><table style='table-layout:fixed;width:100%'><td><table><tr>${columns(16)}</table></table></div>` +
+  "<div style=max-width:500px><table style='table-layout:fixed;width:100%'><td>" +
+    `<table><tr>${columns(16)}</table></table></div>` +
     `<div style=float:left>${CLAUSES}</div>`,
   // On paper, a box within a line cannot break between its lines.
   `<div style=display:inline-block>${CLAUSES}</div><div>end</div>`,
@@ -50,8 +52,10 @@ export const FULL_SIZE_LETTERS = [
     ".button{display:inline-block;padding:10px 18px}@media(max-width:600px){.inner{width:100%}}</style>" +
     "<table width=100% style=table-layout:fixed><td align=center><table class=inner width=570><td style=padding:35px>" +
     `${PROSE}<table width=100%><tr><td>w2 and some more words that squeeze the next cell<td align=right>- 1 100,00 €` +
-    "<tr><td width=82%>w4<td width=18% style=word-break:break-word>1,380.00</table><p><a class=button href=https://a.example>w3</a></table>" +
-    `<table width=600><td>&nbsp;<td width=580><div style='max-width:580px;width:100%;padding:9px'>${PROSE}</div></table></table>`,
+    "<tr><td width=82%>w4<td width=18% style=word-break:break-word>1,380.00</table>" +
+    "<p><a class=button href=https://a.example>w3</a></table>" +
+    "<table width=600><td>&nbsp;<td width=580>" +
+    `<div style='max-width:580px;width:100%;padding:9px'>${PROSE}</div></table></table>`,
 ];
 
 /** Each hides a word from a reader. */
@@ -60,18 +64,21 @@ export const HIDING_LETTERS = [
   "<p style='margin:0'>w1<p style='margin:-18px 0 0'>w2",
   "w1<p style='margin-left:9000px'>w2",
   // Only on a phone.
-  "<table style=width:100%><td style=width:50%><div style=text-indent:-39pt;margin-left:9%;padding-left:9%>w1</div><td>w2</table>",
+  "<table style=width:100%><td style=width:50%>" +
+    "<div style=text-indent:-39pt;margin-left:9%;padding-left:9%>w1</div><td>w2</table>",
 ];
+
+const DOUBLING_VARIABLES = Array.from({ length: 30 }, (_, at) => `--v${at + 1}:var(--v${at}) var(--v${at});`);
 
 /** A browser, or the filter, would take minutes for each without a limit. */
 export const SLOW_LETTERS = [
   "<div style='display:grid'>w1 ".repeat(40),
-  `${"<div style='display:flex;flex-direction:column'>w1 <div style='display:flex'>w2 ".repeat(40)}`,
+  "<div style='display:flex;flex-direction:column'>w1 <div style='display:flex'>w2 ".repeat(40),
   "<div style='columns:2'>w1 ".repeat(40),
   "<p>w1<div style='height:30000000px'></div>w2",
   `<style>${":is(".repeat(9)}b${" *) ".repeat(9)}{color:red}*:has(~*~* b){color:red}</style>` +
     `<b></b>${"<div>".repeat(200)}w1${"<i></i>".repeat(2000)}`,
-  `<style>:root{--v0:"abcd";${Array.from({ length: 30 }, (_, at) => `--v${at + 1}:var(--v${at}) var(--v${at});`).join("")}}` +
+  `<style>:root{--v0:"abcd";${DOUBLING_VARIABLES.join("")}}` +
     `i::before{content:var(--v16)}i::after{content:"${"a\u0628".repeat(150)}"}</style>w1${"<i></i>".repeat(2000)}`,
 ];
 
@@ -83,6 +90,8 @@ export const HOSTILE_REGRESSIONS = [
   // Chromium: a picture at the top or bottom of a line, within a shifted element.
   `w1<br><sup><img src="${PICTURE}" width=300 style='vertical-align:top'></sup><br>w2`,
   `<b style='vertical-align:sub'><img src="${PICTURE}" width=300 style='vertical-align:bottom'><div>w1`,
+  // The style elements stand in the shadow root too.
+  "<style>*{display:block!important}p::after{content:''}</style><p>w1",
   // Conditions that tell the readers apart, and a box over the page.
   "<style>.a{display:none}@media print{.a{display:block}}@media(max-width:500px){.b{display:none}}</style>" +
     "<p class=a>w1<p class=b>w2<p style='margin-left:min(0px,(100% - 600px)*50);width:15em'>w3</p>" +

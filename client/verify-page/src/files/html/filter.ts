@@ -3,7 +3,7 @@
 // The filter passes or drops layout, and computes neither cascade nor layout. The browser does that in a shadow root,
 // which client/mime/letter/letter.css fits into the page. client/mime/src/mail_viewer/html writes the same bytes for
 // the recipient, from the same table (test/letter-vectors.test.ts). The output has only allowed elements and
-// attributes, with all text escaped, so nothing in it can run or load. `sheetStyle` in the table explains the `x-` marks.
+// attributes, with all text escaped, so nothing in it can run or load. The table explains the `x-` marks.
 
 import { html } from "parse5";
 
@@ -87,7 +87,8 @@ class Walker {
 
   write(): string {
     const { styles, blocks } = this.filter;
-    [styles.needsSheet, styles.isPositioned, blocks.length] = [this.outline.hasSplitTable, false, 0];
+    styles.startPart(this.outline);
+    blocks.length = 0;
     this.writeChildren(this.document, undefined);
     const css = findElements(this.document, "style")
       .filter((style) => style.namespaceURI === html.NS.HTML && mediaHolds(attribute(style, "media") ?? ""))

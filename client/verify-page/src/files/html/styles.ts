@@ -48,6 +48,10 @@ export class StyleFilter {
   /** By how much variables that refer to others can lengthen a value. */
   private variableBytes = 0;
 
+  startPart({ hasSplitTable }: Outline): void {
+    [this.needsSheet, this.isPositioned] = [hasSplitTable, false];
+  }
+
   attribute(statements: Statement[], mayBeColumn: boolean): string {
     let out = "";
     for (const { text, end } of statements.slice(0, LIMITS.declarationsPerBlock)) {
