@@ -24,7 +24,9 @@ function outline({ remarks, content }: Section): string {
     typeof content === "string"
       ? `<${content}>`
       : "markup" in content
-        ? content.markup.replace(/<style>.*?<\/style>|<[^>]*>/gs, (tag) => (tag.startsWith("<img") ? "[img]" : ""))
+        ? content.markup
+            .replace(/^.*<\/style>|<\/template>.*/gs, "")
+            .replace(/<[^>]*>/g, (tag) => (/^<img (?!.* x-missing)/.test(tag) ? "[img]" : ""))
         : content.map((span) => (span.mark ? `[${span.mark}: ${span.text}]` : span.text)).join("");
   return [...remarks.map((one) => `(${one})`), text.trim()].join(" ");
 }
@@ -235,6 +237,11 @@ test("remarks on characters that may look different", () => {
     ["utf-8", `A${"\r\n ".repeat(501)}B`, "A\n[gap: 500]\n B"],
   ] as const)
     assert.deepEqual(outlines(part(`text/plain; charset=${charset}`, body)), [expected]);
+});
+
+test("remarks on plain text with columns, which older gateways did not keep", () => {
+  const remarksOn = (text: string): string[] | undefined => read(part("text/plain", text)).sections[0]?.remarks;
+  assert.deepEqual(["Rent\t900", "Rent  900", "Pay it.  Thanks"].map(remarksOn), [["columns"], ["columns"], []]);
 });
 
 test("draws and lists embedded pictures", () => {
