@@ -9,7 +9,7 @@ use fairpost_gateway::delivery::erasure;
 use fairpost_gateway::delivery::gateway::Gateway;
 use fairpost_gateway::delivery::support::{self, SupportEvent, SupportMail};
 use fairpost_gateway::frontends::api::keys::read_owner;
-use fairpost_gateway::model::{parse_time, sealed_file};
+use fairpost_gateway::model::parse_time;
 use fairpost_gateway::services::journal::Action;
 use fairpost_gateway::storage::encryption_at_rest::StorageCipher;
 use fairpost_gateway::storage::store::Store;
