@@ -23,7 +23,7 @@ use crate::config::Config;
 use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{MailFile, Period, Periods};
-use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, TaskOutcome};
+use crate::model::{Exchange, Mail, MailForPickup, MailId, MailOptions, Stage, Task, TaskOutcome};
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::Store;
 use crate::storage::store::custody::Candidates;
@@ -229,12 +229,12 @@ impl Store {
     }
 
     /// Deletes both parties' content, as the cleanup would in a year.
-    pub(crate) async fn archive(&self, exchange: &str) {
+    pub(crate) async fn archive(&self, exchange: &Exchange) {
         let next_year = fairpost::now().plus(Span::from_seconds(365 * 86_400));
         self.purge(exchange, retention_at(next_year, 0, 3650)).await.unwrap();
     }
 
-    pub(crate) async fn is_erased(&self, exchange: &str) -> sqlx::Result<bool> {
+    pub(crate) async fn is_erased(&self, exchange: &Exchange) -> sqlx::Result<bool> {
         Ok(self.database().custody(exchange).await?.is_erased)
     }
 
@@ -251,15 +251,15 @@ impl Store {
         self.has_task(task).await.unwrap()
     }
 
-    pub(crate) async fn timeline_names(&self, exchange: &str) -> Vec<&'static str> {
+    pub(crate) async fn timeline_names(&self, exchange: &Exchange) -> Vec<&'static str> {
         self.timeline(exchange).await.unwrap().iter().map(|entry| entry.step.name()).collect()
     }
 
-    pub(crate) async fn expect_mail(&self, id: &str) -> Mail {
+    pub(crate) async fn expect_mail(&self, id: &MailId) -> Mail {
         self.mail(id).await.unwrap().expect("the mail is stored")
     }
 
-    pub(crate) async fn expect_delivery(&self, exchange: &str) -> MailForPickup {
+    pub(crate) async fn expect_delivery(&self, exchange: &Exchange) -> MailForPickup {
         self.delivery_by_exchange(exchange).await.unwrap().expect("the delivery is stored")
     }
 }
@@ -283,7 +283,7 @@ pub(crate) fn new_storage_cipher() -> StorageCipher {
 pub(crate) fn stored_mail(id: &str) -> Mail {
     let created = Timestamp::from_seconds(1_772_443_800).unwrap();
     Mail {
-        id: id.to_owned(),
+        id: MailId::new(id),
         fingerprint: format!("fingerprint of {id}"),
         sender: address("anna@example.org"),
         recipient: address("ben@example.net"),
@@ -291,7 +291,7 @@ pub(crate) fn stored_mail(id: &str) -> Mail {
         message_id: String::new(),
         language: "en".to_owned(),
         cluster: "one".to_owned(),
-        exchange: id.repeat(2),
+        exchange: Exchange::new(id.repeat(2)),
         protocol: Protocol::Cmp1,
         created,
         expires: created.plus(Span::from_seconds(86_400)),

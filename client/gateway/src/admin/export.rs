@@ -25,7 +25,7 @@ use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{AddressOrDomain, Mail, MailObject, reference, spreadsheet_cell};
+use crate::model::{AddressOrDomain, Exchange, Mail, MailObject, reference, spreadsheet_cell};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::closed_accounts::Tenure;
 use crate::storage::store::millis;
@@ -93,14 +93,14 @@ pub async fn export(
     loop {
         let mails = store.mails_of(owner, filter, cursor, PAGE_SIZE).await?;
         let Some(last) = mails.last() else { break };
-        cursor = Some((millis(last.created), last.id.clone()));
+        cursor = Some((millis(last.created), last.id.to_string()));
         Box::pin(export.add_sent(&mails)).await?;
     }
     let mut cursor = None;
     loop {
         let mails = store.received_by(owner, filter, cursor).await?;
         let Some(last) = mails.last() else { break };
-        cursor = Some((millis(last.created), last.exchange.clone()));
+        cursor = Some((millis(last.created), last.exchange.to_string()));
         Box::pin(export.add_received(&mails)).await?;
     }
     export.finish()
@@ -147,7 +147,7 @@ pub async fn export_to(
 pub async fn export_mail(
     gateway: &Arc<Gateway>,
     party: Option<(&AddressOrDomain, Tenure)>,
-    exchange: &str,
+    exchange: &Exchange,
     includes_content: bool,
     directory: &Path,
 ) -> anyhow::Result<ExportSummary> {
@@ -239,7 +239,12 @@ impl<'e> Export<'e> {
     }
 
     /// Writes a mail's files into the subdirectory `name`, and the trust file of its proof. Returns those that exist.
-    async fn write_files(&mut self, name: &str, exchange: &str, files: Files) -> anyhow::Result<Vec<String>> {
+    async fn write_files(
+        &mut self,
+        name: &str,
+        exchange: &Exchange,
+        files: Files,
+    ) -> anyhow::Result<Vec<String>> {
         let (mail_directory, mut written_files) = (self.directory.join(name), Vec::new());
         fs::create_dir_all(&mail_directory)?;
         for (file, content) in files {
@@ -286,14 +291,14 @@ fn create_index(directory: &Path, columns: &[&str]) -> anyhow::Result<Index> {
     Ok(index)
 }
 
-fn directory_name(created: Timestamp, id: &str) -> String {
+fn directory_name(created: Timestamp, id: impl std::fmt::Display) -> String {
     format!("{}-{id}", created.to_string().get(..10).unwrap_or_default())
 }
 
 /// Writes the trust file of a proof's cluster, unless that cluster is in `exported_clusters`.
 fn add_trust_file(
     gateway: &Gateway,
-    exchange: &str,
+    exchange: &Exchange,
     proof: &[u8],
     exported_clusters: &mut HashSet<ClusterId>,
     directory: &Path,
@@ -391,7 +396,7 @@ fn index_row(
 ) -> [String; COLUMNS.len()] {
     let time = |time: Option<Timestamp>| time.map(|time| time.to_string()).unwrap_or_default();
     [
-        mail.id.clone(),
+        mail.id.to_string(),
         mail.sender.to_string(),
         mail.recipient.to_string(),
         if includes_content { mail.subject.clone() } else { String::new() },
@@ -401,7 +406,7 @@ fn index_row(
         time(mail.posted),
         mail.expires.to_string(),
         time(mail.decided),
-        mail.exchange.clone(),
+        mail.exchange.to_string(),
         directory,
         files.join(" "),
     ]

@@ -29,6 +29,7 @@ use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{health, queue};
 use crate::frontends::{api, lmtp, monitor, pickup_pages, portal, well_known};
+use crate::model::TaskKind;
 use crate::services::journal;
 use crate::storage::files::{BucketDown, Files};
 use crate::storage::store::Database;
@@ -142,6 +143,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     if config.metrics_listen.is_some() {
         // Install the metrics recorder before the first health probes report to it.
         crate::common::metrics::recorder()?;
+        TaskKind::ALL.iter().for_each(|kind| crate::common::metrics::register_task(kind.label()));
     }
     if timeout(health::PROBE_TIMEOUT, Box::pin(health::probe(&gateway, true))).await.is_err() {
         gateway.health.is_unhealthy.store(true, Relaxed);

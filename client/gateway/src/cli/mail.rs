@@ -154,7 +154,7 @@ impl Subcommands {
                     Action::new("mail find", &address).flag("--all", all).record(store.database()).await?;
                     let (limit, mut mails) = (if all { u32::MAX } else { MAX_LISTED }, Vec::new());
                     for exchange in store.exchanges_from_or_to(&address, limit).await? {
-                        mails.extend(support::show(&store, &exchange).await?);
+                        mails.extend(support::show(&store, &exchange.to_string()).await?);
                     }
                     print_mails(output_format, &mails)
                 }

@@ -109,8 +109,8 @@ impl Status {
                 _ => database.stuck_tasks(fairpost::now()).await?,
             };
             let stuck_tasks = stuck_tasks.iter().map(|(task, since)| StuckTask {
-                task: task.kind(),
-                mail: task.mail().to_owned(),
+                task: task.label(),
+                mail: task.subject().to_owned(),
                 since: since.to_string(),
             });
             Ok(Report {
@@ -142,8 +142,8 @@ impl From<Mail> for MailRow {
             stage: mail.stage.name(),
             decided: mail.decided.map(|time| time.to_string()),
             detail: mail.bounce,
-            id: mail.id,
-            exchange: mail.exchange,
+            id: mail.id.to_string(),
+            exchange: mail.exchange.to_string(),
             cluster: mail.cluster,
         }
     }

@@ -13,9 +13,6 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 const BUCKETS: [f64; 14] = [1e-3, 3e-3, 10e-3, 30e-3, 0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0];
 /// The usual LMTP reply codes. Their counters start at 0, since Prometheus misses the event that creates a counter.
 const LMTP_REPLY_CODES: [u16; 9] = [250, 451, 452, 454, 550, 552, 553, 554, 555];
-/// The kinds of tasks, as label values.
-pub(crate) const TASK_KINDS: [&str; 8] =
-    ["deliver", "post", "remind", "follow", "withdraw", "notify", "call", "mailing"];
 
 /// What recipients do on their pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,10 +40,15 @@ pub(crate) fn submission_answered(code: u16) {
     lmtp_reply_counter(code).increment(1);
 }
 
+/// Starts the failure counter for this label of tasks at 0.
+pub(crate) fn register_task(label: &'static str) {
+    task_failure_counter(label).increment(0);
+}
+
 /// Records the duration of one attempt at a task. `is_done` is false only if it failed, not if it was rescheduled.
-pub(crate) fn task_done(kind: &'static str, duration: Duration, is_done: bool) {
-    histogram!("fairpost_gateway_task_seconds", "task" => kind).record(duration);
-    task_failure_counter(kind).increment(u64::from(!is_done));
+pub(crate) fn task_done(label: &'static str, duration: Duration, is_done: bool) {
+    histogram!("fairpost_gateway_task_seconds", "task" => label).record(duration);
+    task_failure_counter(label).increment(u64::from(!is_done));
 }
 
 /// Records the latency of a request to a cluster.
@@ -290,7 +292,6 @@ fn register_metrics() {
     LMTP_REPLY_CODES.into_iter().for_each(|code| lmtp_reply_counter(code).increment(0));
     // Register the histogram of webhook calls now: without webhooks, no task would ever create it.
     let _ = histogram!("fairpost_gateway_task_seconds", "task" => "call");
-    TASK_KINDS.into_iter().for_each(|task| task_failure_counter(task).increment(0));
     RecipientPageEvent::ALL.into_iter().for_each(|event| pickup_counter(event).increment(0));
     counter!("fairpost_gateway_relay_refusals_total").increment(0);
     ["sent", "bounced", "wrong"].into_iter().for_each(|event| one_time_code_counter(event).increment(0));

@@ -11,12 +11,16 @@ use crate::delivery::accepted_letter::{self, DecryptMailError};
 use crate::delivery::evidence::{self, inbound};
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{Item, MailFile, MailRows, Reader};
-use crate::model::{LetterHashes, Mail};
+use crate::model::{Exchange, LetterHashes, Mail};
 use crate::storage::store::mail_files::MailFiles;
 use crate::storage::store::purge::Occasion;
 
 /// Returns how many parties have lost their content or their record.
-pub(crate) async fn purge(gateway: &Gateway, exchange: &str, occasion: Occasion) -> anyhow::Result<usize> {
+pub(crate) async fn purge(
+    gateway: &Gateway,
+    exchange: &Exchange,
+    occasion: Occasion,
+) -> anyhow::Result<usize> {
     let files = gateway.store.mail_files(exchange, Reader::Gateway).await?;
     Box::pin(preserve_evidence(gateway, &files, occasion)).await.context("that could destroy evidence")?;
     gateway.store.purge(exchange, occasion).await
@@ -53,7 +57,7 @@ async fn issue_lasting_certificate(gateway: &Gateway, mail: &Mail, files: &MailF
         ),
         // This certificate can be made later without the content, so a failing seal must not postpone the deletion.
         Err(error) if error.is::<evidence::SealUnavailable>() => tracing::warn!(
-            mail = mail.id,
+            mail = mail.id.as_str(),
             "cannot create the delivery certificate (PDF) before archiving the mail, so it will be created on \
              demand: {error:#}"
         ),
@@ -63,7 +67,7 @@ async fn issue_lasting_certificate(gateway: &Gateway, mail: &Mail, files: &MailF
 }
 
 /// Stores the hashes of a customer's accepted letter in his register, if an export would give him the letter now.
-pub(crate) async fn save_letter_hashes(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
+pub(crate) async fn save_letter_hashes(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<()> {
     let store = &gateway.store;
     let files = store.mail_files(exchange, Reader::RecipientExport).await?;
     let delivery = store.delivery_by_exchange(exchange).await?.filter(|delivery| delivery.token.is_some());

@@ -10,7 +10,7 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::{deletion, evidence, orphans};
 use crate::model::custody::{MailFile, MailRows, Reader};
 use crate::model::retention::Setting;
-use crate::model::{Mail, ReceivedStage, domain, reference};
+use crate::model::{Exchange, Mail, ReceivedStage, domain, reference};
 use crate::storage::store::purge::Occasion;
 
 /// Longer than a task may run.
@@ -21,7 +21,7 @@ const REPETITION_DELAY: Span = Span::from_seconds(900);
 /// # Errors
 ///
 /// When it has a hold, is still open, or has no proof that would remain as its evidence.
-pub async fn expect_erasable(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
+pub async fn expect_erasable(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<()> {
     let (store, number) = (&gateway.store, reference::mail_number(exchange));
     store.database().expect_known_schema().await?;
     if let Some(since) = store.held_since(exchange).await? {
@@ -66,7 +66,7 @@ pub async fn expect_erasable(gateway: &Gateway, exchange: &str) -> anyhow::Resul
 /// # Errors
 ///
 /// When the database or the files can't be written, or no certificate can be issued. The queue then completes it.
-pub async fn erase(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
+pub async fn erase(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<()> {
     Box::pin(deletion::save_letter_hashes(gateway, exchange)).await.context("nothing was erased")?;
     gateway.store.record_erasure(exchange, fairpost::now().plus(REPETITION_DELAY)).await?;
     Box::pin(complete(gateway, exchange)).await.context(
@@ -81,7 +81,7 @@ pub async fn erase(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
 }
 
 /// Deletes what is left of an erased mail's content, and issues the certificate that states the erasure.
-pub(crate) async fn complete(gateway: &Gateway, exchange: &str) -> anyhow::Result<()> {
+pub(crate) async fn complete(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<()> {
     let store = &gateway.store;
     store.check_files_match_database().await?;
     let sent_mail = store.mail_by_exchange(exchange).await?;

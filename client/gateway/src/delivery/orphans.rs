@@ -52,7 +52,7 @@ async fn purge(gateway: &Gateway, orphan: &Orphan, occasion: Occasion) -> anyhow
         MailFile::Certificate.name(&orphan.exchange)
     );
     store.purge_orphan(orphan, Some(term), occasion).await?;
-    tracing::info!(exchange = orphan.exchange, "deleted a letter that had files but no row");
+    tracing::info!(exchange = orphan.exchange.as_str(), "deleted a letter that had files but no row");
     Ok(())
 }
 

@@ -16,7 +16,10 @@ use tokio::task::spawn_blocking;
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{Mail, MailForPickup, ReceivedMail, Stage, Task, TimelineEventKind, random_id};
+use crate::model::{
+    Exchange, ExchangeAction, Mail, MailForPickup, PickupLink, ReceivedMail, Stage, TimelineEventKind,
+    random_id,
+};
 use crate::storage::files::SpooledBuffer;
 
 /// Stores a verified mail from outside, and enters it. Returns its link, unless the mail was erased.
@@ -24,7 +27,7 @@ pub(crate) async fn store_inbound(
     gateway: &Gateway,
     cluster: &str,
     mut sealed: SealedMail,
-) -> anyhow::Result<Option<String>> {
+) -> anyhow::Result<Option<PickupLink>> {
     let (store, new_delivery) = (&gateway.store, describe_inbound(gateway, cluster, &sealed));
     let exchange = &new_delivery.exchange;
     if store.database().custody(exchange).await?.is_erased {
@@ -55,7 +58,10 @@ pub(crate) async fn store_inbound(
 }
 
 /// The stored copy of a mail that has just arrived, for its invitation.
-pub(crate) async fn stored_copy(gateway: &Gateway, exchange: &str) -> anyhow::Result<Option<SpooledBuffer>> {
+pub(crate) async fn stored_copy(
+    gateway: &Gateway,
+    exchange: &Exchange,
+) -> anyhow::Result<Option<SpooledBuffer>> {
     gateway.store.mail_files(exchange, Reader::Gateway).await?.read(MailFile::Sealed).await
 }
 
@@ -75,8 +81,8 @@ pub(crate) async fn note_inbound(
 fn describe_inbound(gateway: &Gateway, cluster: &str, sealed: &SealedMail) -> MailForPickup {
     let terms = sealed.terms();
     MailForPickup {
-        link: random_id(),
-        exchange: terms.exchange().to_string(),
+        link: PickupLink::new(random_id()),
+        exchange: Exchange::from(terms.exchange()),
         cluster: cluster.to_owned(),
         sender: terms.sender.address.clone(),
         recipient: terms.recipient.address.clone(),
@@ -131,7 +137,7 @@ pub(crate) async fn enter_unchecked(gateway: &Gateway) -> anyhow::Result<()> {
 }
 
 /// Like [`enter_unchecked`], for these exchanges only.
-pub(crate) async fn enter_unchecked_among(gateway: &Gateway, exchanges: &[String]) -> anyhow::Result<()> {
+pub(crate) async fn enter_unchecked_among(gateway: &Gateway, exchanges: &[Exchange]) -> anyhow::Result<()> {
     let mut deliveries = Vec::new();
     for exchange in exchanges {
         deliveries.extend(gateway.store.unchecked_deliveries_of(exchange).await?);
@@ -146,7 +152,7 @@ async fn enter_deliveries(gateway: &Gateway, deliveries: Vec<MailForPickup>) -> 
             None => enter(gateway, &ReceivedMail::of_pickup(delivery, false)).await?,
             Some(mail) if !gateway.config.is_customer(&mail.recipient) => {}
             Some(mail) if mail.stage == Stage::Sealed => {
-                store.add_task_at(Task::Receive { exchange: mail.exchange }, fairpost::now()).await?;
+                store.add_task_at(ExchangeAction::Receive.on(&mail.exchange), fairpost::now()).await?;
             }
             Some(mail) => enter_sent_mail(gateway, &mail).await?,
         }

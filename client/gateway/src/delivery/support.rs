@@ -5,7 +5,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{Mail, ReceivedStage, SecondFactor, Stage, Task, TimelineEventKind};
+use crate::model::{
+    Exchange, Mail, MailAction, MailId, ReceivedStage, SecondFactor, Stage, TimelineEventKind,
+};
 use crate::services::journal::Action;
 use crate::storage::store::staff_actions::{SUPPORT_ACTOR, StaffAction};
 use crate::storage::store::{Result, Store};
@@ -18,8 +20,8 @@ const HOUR: Span = Span::from_seconds(3600);
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SupportMail {
     /// The id of its exchange, as on its certificates.
-    #[schema(example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")]
-    pub exchange: String,
+    #[schema(value_type = String, example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")]
+    pub exchange: Exchange,
     /// The sender.
     #[schema(example = "anna@example.org")]
     pub from: String,
@@ -91,7 +93,7 @@ pub enum Refusal {
 pub async fn find(store: &Store, recipient: &Address) -> Result<Vec<SupportMail>> {
     let mut mails = Vec::new();
     for exchange in store.exchanges_to(recipient, MAX_LISTED).await? {
-        mails.extend(show(store, &exchange).await?);
+        mails.extend(show(store, exchange.as_str()).await?);
     }
     Ok(mails)
 }
@@ -158,7 +160,7 @@ pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
 /// # Errors
 ///
 /// When the database or the files can't be read.
-pub async fn has_content(store: &Store, exchange: &str) -> anyhow::Result<bool> {
+pub async fn has_content(store: &Store, exchange: &Exchange) -> anyhow::Result<bool> {
     store.mail_files(exchange, Reader::Gateway).await?.exists(MailFile::Sealed).await
 }
 
@@ -167,7 +169,7 @@ pub async fn has_content(store: &Store, exchange: &str) -> anyhow::Result<bool> 
 pub fn action(command: &str, id: &str, mail: Option<&SupportMail>) -> Action {
     let Some(mail) = mail else { return Action::new(command, "") };
     let action = Action::new(command, id).related(&mail.from).related(&mail.to);
-    if id == mail.exchange { action } else { action.related(&mail.exchange) }
+    if id == mail.exchange.as_str() { action } else { action.related(&mail.exchange) }
 }
 
 /// Queues the invitation again, for the address that the sender gave.
@@ -190,9 +192,9 @@ pub async fn resend(store: &Store, id: &str) -> Result<(), Refusal> {
     }
     store.record_action(&mail, StaffAction::Resend, SUPPORT_ACTOR).await?;
     let task = if mail.stage == Stage::Sealed {
-        Task::Deliver { mail: mail.id }
+        MailAction::Deliver.on(&mail.id)
     } else {
-        Task::Resend { mail: mail.id }
+        MailAction::Resend.on(&mail.id)
     };
     Ok(store.add_task_at(task, now).await?)
 }
@@ -205,7 +207,7 @@ pub async fn resend(store: &Store, id: &str) -> Result<(), Refusal> {
 pub async fn withdraw(store: &Store, id: &str) -> Result<(), Refusal> {
     let mail = find_open_mail(store, id).await?;
     store.record_action(&mail, StaffAction::Withdraw, SUPPORT_ACTOR).await?;
-    Ok(store.make_due_now(&Task::Withdraw { mail: mail.id }).await?)
+    Ok(store.make_due_now(&MailAction::Withdraw.on(&mail.id)).await?)
 }
 
 async fn find_open_mail(store: &Store, id: &str) -> Result<Mail, Refusal> {
@@ -218,5 +220,5 @@ async fn find_customer_mail(store: &Store, id: &str) -> Result<Option<Mail>> {
     if let [mail_id] = store.ids_by_number(id).await?.as_slice() {
         return store.mail(mail_id).await;
     }
-    Ok(store.mail_by_exchange(id).await?.or(store.mail(id).await?))
+    Ok(store.mail_by_exchange(&Exchange::new(id)).await?.or(store.mail(&MailId::new(id)).await?))
 }

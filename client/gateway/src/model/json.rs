@@ -6,7 +6,9 @@ use fairpost::{Protocol, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{ContentWarning, Mail, Repetition, SecondFactor, Stage, TimelineEntry, TimelineEventKind};
+use super::{
+    ContentWarning, Mail, MailId, Repetition, SecondFactor, Stage, TimelineEntry, TimelineEventKind,
+};
 
 /// A certified mail: one recipient, one verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -172,7 +174,7 @@ impl MailObject {
             mail.options.has_missing_picture.then_some(Warning::MissingPicture),
         ];
         Self {
-            id: mail.id.clone(),
+            id: mail.id.to_string(),
             stage: mail.stage.name(),
             from: mail.sender.to_string(),
             to: mail.recipient.to_string(),
@@ -187,7 +189,7 @@ impl MailObject {
                 Protocol::Cmp1 => "CMP1".to_owned(),
                 Protocol::Cmp2 => "CMP2".to_owned(),
             },
-            exchange: mail.exchange.clone(),
+            exchange: mail.exchange.to_string(),
             posted: mail.posted.as_ref().map(Timestamp::to_string),
             reminders: mail
                 .options
@@ -278,7 +280,7 @@ impl EventTopic {
         }
     }
 
-    pub(crate) fn event_id(&self, mail: &str) -> String {
+    pub(crate) fn event_id(&self, mail: &MailId) -> String {
         format!("evt_{mail}_{}", self.name())
     }
 }

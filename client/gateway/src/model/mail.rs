@@ -2,7 +2,7 @@
 
 use fairpost::{Address, Protocol, Timestamp, Verdict};
 
-use super::MailOptions;
+use super::{Exchange, MailId, MailOptions, PickupLink};
 
 /// Larger mails and files are handled one at a time: each needs temporary space, and takes longer to encrypt than a
 /// service to answer. Other providers can't send so much by SMTP.
@@ -76,8 +76,7 @@ impl Stage {
 /// A certified mail: one recipient, one exchange.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mail {
-    /// The gateway's id for it: 32 hexadecimal digits.
-    pub id: String,
+    pub id: MailId,
     /// A hash of sender, recipient, Message-ID and content, which detects duplicate submissions.
     pub fingerprint: String,
     pub sender: Address,
@@ -89,7 +88,7 @@ pub struct Mail {
     pub language: String,
     /// The name of its cluster in the configuration.
     pub cluster: String,
-    pub exchange: String,
+    pub exchange: Exchange,
     /// The protocol variant, which determines who can decrypt it.
     pub protocol: Protocol,
     /// When it was sealed.
@@ -151,10 +150,8 @@ pub(crate) fn sender_label(sender: &Address, options: &MailOptions) -> String {
 /// A sealed mail whose recipient opens it on this gateway's pickup pages. The store calls it a *delivery*.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MailForPickup {
-    /// The secret part of the link: 32 hexadecimal digits. Anyone who knows it can see sender and recipient, and
-    /// request a one-time code.
-    pub link: String,
-    pub exchange: String,
+    pub link: PickupLink,
+    pub exchange: Exchange,
     /// The name of its cluster in the configuration.
     pub cluster: String,
     pub sender: Address,

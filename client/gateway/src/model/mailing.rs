@@ -3,7 +3,7 @@
 use fairpost::{Address, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{DelayAfterSubmission, Mail, SecondFactor, Stage, WaivedAuthFactor};
+use super::{DelayAfterSubmission, Mail, MailId, MailingId, SecondFactor, Stage, WaivedAuthFactor};
 
 /// For how long after a start the unsent rows can still be sent.
 pub(crate) const UNSENT_RETENTION: Span = Span::from_seconds(30 * 86_400);
@@ -14,7 +14,7 @@ pub(crate) const MAX_IN_FLIGHT: usize = 5;
 /// The row that a mail was made of.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailingPlace {
-    pub mailing: String,
+    pub mailing: MailingId,
     pub number: u32,
     /// Whether summaries replace the mail's notifications. Its opening is then kept as long as its content.
     pub is_summarized: bool,
@@ -25,7 +25,7 @@ pub struct MailingPlace {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Mailing {
-    pub(crate) id: String,
+    pub(crate) id: MailingId,
     pub(crate) sender: Address,
     /// The user who wrote it, unless she has been erased.
     pub(crate) author: Option<Address>,
@@ -249,7 +249,7 @@ pub(crate) struct RowProgress {
     pub(crate) number: u32,
     pub(crate) recipient: Address,
     pub(crate) state: RowState,
-    pub(crate) mail: Option<String>,
+    pub(crate) mail: Option<MailId>,
     pub(crate) expires: Option<Timestamp>,
     pub(crate) needs_attention: bool,
     /// Whether it had to go by post, and a user has marked that as done.
@@ -262,13 +262,13 @@ pub(crate) struct RowProgress {
     /// The row as the mailing sent it, if a replacement is its letter now.
     pub(crate) original: Option<Box<Self>>,
     /// The ids of the row's other mails that have no outcome yet.
-    pub(crate) other_open_mails: Vec<String>,
+    pub(crate) other_open_mails: Vec<MailId>,
 }
 
 impl RowProgress {
     /// Decides what the row's letter is now, among its own mail and all that were sent in its place, the oldest first:
     /// one that was accepted, or else the newest open replacement, or else the newest.
-    pub(crate) fn follow_replacements(&mut self, replacements: &[Mail], attention_ids: &[String]) {
+    pub(crate) fn follow_replacements(&mut self, replacements: &[Mail], attention_ids: &[MailId]) {
         let open_mails = replacements.iter().filter(|mail| mail.is_open()).map(|mail| mail.id.clone());
         self.other_open_mails = open_mails.collect();
         let current = replacements.iter().max_by_key(|mail| (mail.stage == Stage::Accepted, mail.is_open()));
@@ -289,9 +289,9 @@ impl RowProgress {
     }
 
     /// The ids of all its mails that have no outcome yet.
-    pub(crate) fn undecided_mails(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn undecided_mails(&self) -> impl Iterator<Item = &MailId> {
         let current = self.mail.iter().filter(|_| self.state.is_undecided());
-        current.chain(&self.other_open_mails).map(String::as_str)
+        current.chain(&self.other_open_mails)
     }
 
     pub(crate) const fn awaits_paper_letter(&self) -> bool {

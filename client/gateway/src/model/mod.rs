@@ -6,6 +6,7 @@ mod access_scope;
 pub(crate) mod address_list;
 pub(crate) mod custody;
 mod delivery_report;
+mod ids;
 mod json;
 mod mail;
 mod mail_options;
@@ -29,6 +30,8 @@ use sha2::{Digest as _, Sha256};
 pub use access_scope::{AddressOrDomain, ApiKey, KeyPurpose};
 pub(crate) use address_list::read_address_list;
 pub(crate) use delivery_report::{DeliveryReport, Obstacle};
+pub(crate) use ids::PickupLink;
+pub use ids::{Exchange, MailId, MailingId};
 pub(crate) use json::{Event, EventTopic, MailObject};
 pub(crate) use mail::{MAX_CONCURRENT_MAIL_BYTES, MailForPickup, sender_label};
 pub use mail::{Mail, Stage};
@@ -47,8 +50,8 @@ pub(crate) use received::{
     LetterHashes, PROGRAM_LOGIN, ReceivedEvent, ReceivedMail, ReceivedObject, ReceivedStage,
 };
 pub(crate) use sanitize::{spreadsheet_cell, without_secrets};
-pub use task::Task;
-pub(crate) use task::TaskOutcome;
+pub use task::{ExchangeAction, MailAction, MailingAction, Task};
+pub(crate) use task::{TaskKind, TaskOutcome};
 pub(crate) use timeline::TimelineEntry;
 pub use timeline::TimelineEventKind;
 

@@ -5,7 +5,7 @@ use fairpost_mime::mime::FileList;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{domain, reference};
+use super::{Exchange, domain, reference};
 
 /// The detail of the timeline's entry `Authenticated` if a program has answered.
 pub(crate) const PROGRAM_LOGIN: &str = "program";
@@ -65,7 +65,7 @@ pub(crate) struct LetterHashes {
 /// An entry in a customer's register. It outlives the link and the content, and the sender's side of the mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReceivedMail {
-    pub(crate) exchange: String,
+    pub(crate) exchange: Exchange,
     pub(crate) cluster: String,
     pub(crate) sender: Address,
     pub(crate) recipient: Address,
@@ -150,7 +150,7 @@ impl ReceivedTopic {
         Self::ALL.map(Self::kind).into()
     }
 
-    pub(crate) fn event_id(self, exchange: &str) -> String {
+    pub(crate) fn event_id(self, exchange: &Exchange) -> String {
         format!("evt_{exchange}_{}", self.name())
     }
 }
@@ -198,7 +198,7 @@ pub(crate) struct ReceivedObject {
 impl ReceivedObject {
     pub(crate) fn new(mail: &ReceivedMail) -> Self {
         Self {
-            id: mail.exchange.clone(),
+            id: mail.exchange.to_string(),
             number: reference::mail_number(&mail.exchange).to_owned(),
             stage: mail.stage().name(),
             from: mail.sender.to_string(),

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use fairpost_common::text::sanitized_line;
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::Mail;
 use super::spelling::{is_dash, normalize_spelling};
+use super::{Exchange, Mail};
 
 /// The key in a mail's metadata under which the portal names the user of a shared mailbox.
 pub(crate) const SENT_BY: &str = "sent_by";
@@ -29,8 +29,8 @@ pub(crate) fn author(mail: &Mail) -> &str {
 }
 
 /// The beginning of an exchange's id, by which people name the mail.
-pub(crate) fn mail_number(exchange: &str) -> &str {
-    exchange.get(..NUMBER_DIGITS).unwrap_or(exchange)
+pub(crate) fn mail_number(exchange: &Exchange) -> &str {
+    exchange.as_str().get(..NUMBER_DIGITS).unwrap_or(exchange.as_str())
 }
 
 /// The digits of a mail's number or of its exchange's id, if that is what was typed.

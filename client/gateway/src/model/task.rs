@@ -1,242 +1,251 @@
-//! Work that the queue has to do for a mail.
+//! Work that the queue has to do: a subject with an action.
+//!
+//! A new action needs a row in the table below, and an arm in its subject's match in `delivery::queue`. Its stored name
+//! is `WORD:ID`, followed by `:VALUE` for a fixed detail and for each field. `tests` has the names that releases stored.
 
-pub(crate) mod family;
+pub(crate) mod sql;
+#[cfg(test)]
+mod tests;
 
 use fairpost::Timestamp;
 
-use super::{Attempt, ReceivedTopic, Stage};
+use super::{Attempt, Exchange, MailId, MailingId, ReceivedTopic, Stage};
 
-/// A background task. Its name identifies it completely, so a task that is already queued is not added twice.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Task {
-    /// Submit a sealed mail to Postfix.
-    Deliver {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Submit the invitation again, after a refusal.
-    Retry { mail: String, attempt: Attempt },
-    /// Like `Retry`, for an invitation that may have left already.
-    Reinvite { mail: String, attempt: Attempt },
-    /// Send the invitation again, on request.
-    Resend { mail: String },
-    /// Call the webhooks for a [report](super::DeliveryReport).
-    CallReport { mail: String, report: String },
-    /// Get a proof of posting from the cluster.
-    Post {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Send the sender a proof of posting that missed the first notification.
-    NotifyPosted {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Send a copy of the outcome.
-    NotifyCopy {
-        /// The mail's id.
-        mail: String,
-        /// The index in its `copy_to`.
-        number: usize,
-    },
-    /// Tell the recipient of the withdrawal.
-    NotifyWithdrawal {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Make the delivery certificate that missed the final notification, and send it to the sender.
-    NotifyCertificate {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Tell a recipient that his acceptance counts. The mail may be another provider's.
-    NotifyAcceptance { exchange: String },
-    /// Send the link to a recipient who has not completed his answer.
-    NotifyUnfinished { exchange: String },
-    /// Enter a mail to a customer in his register, and follow it to its end.
-    Receive { exchange: String },
-    /// Call the recipient's webhooks.
-    CallReceived { exchange: String, topic: ReceivedTopic },
-    /// Erase a mail's content once more, since a task that was running may have stored it again.
-    Erase { exchange: String },
-    /// Issue a mail's certificates again. `occasion`, usually a timestamp, keeps it apart from such a task that is
-    /// already running.
-    Reissue { mail: String, occasion: u64 },
-    /// Certify a row of a mailing, and queue the next. `start` is when sending was started, in milliseconds.
-    SendRow { mailing: String, start: u64, number: u32 },
-    /// Watch a mailing, and mail its summaries.
-    Summarize { mailing: String, watcher: i64 },
-    /// Remind the recipient.
-    Remind {
-        /// The mail's id.
-        mail: String,
-        /// The index of a scheduled reminder. Numbers from [`MAX_REMINDERS`](super::MAX_REMINDERS) up are reminders on
-        /// request.
-        number: usize,
-    },
-    /// Poll the cluster for a mail's verdict.
-    Follow {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Withdraw a mail, at its sender's request or because it could not be delivered.
-    Withdraw {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Notify the sender by mail that a mail has reached this stage.
-    Notify {
-        /// The mail's id.
-        mail: String,
-        stage: Stage,
-    },
-    /// Forward a [report](super::DeliveryReport) about a mail to its sender.
-    Report {
-        /// The mail's id.
-        mail: String,
-        report: String,
-    },
-    /// Call the webhooks for a mail that has reached this stage.
-    Call {
-        /// The mail's id.
-        mail: String,
-        stage: Stage,
-    },
+/// A task's priority class.
+#[derive(Clone, Copy)]
+enum Class {
+    /// A person waits for it.
+    Awaited = 0,
+    /// Any other mail through the relay.
+    BulkMail = 1,
+    Background = 2,
+}
+
+/// A row of the table of actions.
+struct Properties {
+    /// The first word of the stored name. Actions that share it share their priority, which SQL derives from it.
+    word: &'static str,
+    /// What follows the id in each of its names, if it shares its word.
+    fixed_detail: Option<&'static str>,
+    class: Class,
+    /// One digit: how many turns of its class a task takes. So a domain sends three invitations for each notice.
+    step: u8,
+    label: &'static str,
+    sends_mail: bool,
+    is_for_sender: bool,
+}
+
+/// Declares `Task`, each subject's actions and `TaskKind` from one table, so that no action lacks a property, or a name
+/// that can be parsed.
+macro_rules! tasks {
+    (@detail) => { None };
+    (@detail $detail:literal) => { Some($detail) };
+    ($($subject:ident($id:ident, $actions:ident) {$(
+        $(#[$comment:meta])*
+        $action:ident $({ $($field:ident: $type:ty),* })? =
+            $word:literal $(: $detail:literal)?, $class:ident $step:literal, $label:literal,
+            $sends_mail:literal, $is_for_sender:literal;
+    )*})*) => {
+        /// A background task. Its name identifies it completely, so a task that is already queued is not added twice.
+        #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+        pub enum Task { $($subject($id, $actions),)* }
+
+        $(
+            #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+            pub enum $actions { $($(#[$comment])* $action $({ $($field: $type),* })?,)* }
+
+            impl $actions {
+                /// The task that performs this action on `subject`.
+                pub(crate) fn on(self, subject: &$id) -> Task {
+                    Task::$subject(subject.clone(), self)
+                }
+            }
+        )*
+
+        /// An action without its fields.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum TaskKind { $($($action,)*)* }
+
+        impl TaskKind {
+            pub(crate) const ALL: &[Self] = &[$($(Self::$action,)*)*];
+
+            const fn properties(self) -> Properties {
+                match self {$($(
+                    Self::$action => Properties {
+                        word: $word,
+                        fixed_detail: tasks!(@detail $($detail)?),
+                        class: Class::$class,
+                        step: $step,
+                        label: $label,
+                        sends_mail: $sends_mail,
+                        is_for_sender: $is_for_sender,
+                    },
+                )*)*}
+            }
+        }
+
+        impl Task {
+            pub(crate) const fn kind(&self) -> TaskKind {
+                match self { $($(Self::$subject(_, $actions::$action { .. }) => TaskKind::$action,)*)* }
+            }
+
+            /// The id of its mail or mailing, or the exchange, for its name and for logs.
+            pub fn subject(&self) -> &str {
+                match self { $(Self::$subject(id, _) => id.as_str(),)* }
+            }
+
+            fn write_fields(&self) -> Vec<String> {
+                match self {$($(
+                    Self::$subject(_, $actions::$action $({ $($field),* })?) => vec![$($($field.write()),*)?],
+                )*)*}
+            }
+
+            fn from_fields(kind: TaskKind, id: &str, mut fields: std::str::Split<'_, char>) -> Option<Self> {
+                Some(match kind {$($(
+                    TaskKind::$action => {
+                        $actions::$action $({ $($field: Field::parse(fields.next()?)?),* })?.on(&$id::new(id))
+                    }
+                )*)*})
+            }
+        }
+    };
+}
+
+// The columns: stored word, priority class and step, label, whether it sends mail, whether it is for the sender.
+tasks! {
+    Mail(MailId, MailAction) {
+        /// Submit the invitation to Postfix.
+        Deliver                       = "deliver",              BulkMail 1,   "deliver",  true,  false;
+        /// Submit the invitation again, after a refusal.
+        Retry { attempt: Attempt }    = "retry",                BulkMail 1,   "deliver",  true,  false;
+        /// Like `Retry`, for an invitation that may have left already.
+        Reinvite { attempt: Attempt } = "reinvite",             BulkMail 1,   "deliver",  true,  false;
+        /// Send the invitation again, on request.
+        Resend                        = "resend",               Awaited 1,    "deliver",  true,  false;
+        /// Remind the recipient. Numbers from [`MAX_REMINDERS`](super::MAX_REMINDERS) up are reminders on request.
+        Remind { number: usize }      = "remind",               BulkMail 3,   "remind",   true,  false;
+        /// Get a proof of posting from the cluster.
+        Post                          = "post",                 Background 1, "post",     false, false;
+        /// Poll the cluster for the verdict.
+        Follow                        = "follow",               Background 2, "follow",   false, false;
+        /// Withdraw the mail, on request or because it could not be delivered.
+        Withdraw                      = "withdraw",             Background 2, "withdraw", false, false;
+        /// Notify the sender that the mail has reached this stage.
+        Notify { stage: Stage }       = "notify",               BulkMail 3,   "notify",   true,  true;
+        /// Send the sender a proof of posting that missed the first notification.
+        NotifyPosted                  = "notify":"posted",      BulkMail 3,   "notify",   true,  true;
+        /// Make the delivery certificate that missed the final notification, and send it to the sender.
+        NotifyCertificate             = "notify":"certificate", BulkMail 3,   "notify",   true,  true;
+        /// Tell the recipient of the withdrawal.
+        NotifyWithdrawal              = "notify":"recipient",   BulkMail 3,   "notify",   true,  false;
+        /// Send a copy of the outcome to the address with this index in `copy_to`.
+        NotifyCopy { number: usize }  = "copy",                 BulkMail 3,   "notify",   true,  true;
+        /// Forward a [report](super::DeliveryReport) to the sender.
+        Report { report: String }     = "report",               BulkMail 3,   "notify",   true,  true;
+        /// Issue the certificates again. `occasion`, usually a time, keeps it apart from such a task that is running.
+        Reissue { occasion: u64 }     = "reissue",              Background 4, "notify",   false, false;
+        /// Call the webhooks for this stage.
+        Call { stage: Stage }         = "call",                 Background 1, "call",     false, false;
+        /// Call the webhooks for a [report](super::DeliveryReport).
+        CallReport { report: String } = "call-report",          Background 1, "call",     false, false;
+    }
+    Exchange(Exchange, ExchangeAction) {
+        /// Tell a recipient that his acceptance counts. The mail may be another provider's.
+        NotifyAcceptance                      = "accepted",      Awaited 1,    "notify", true,  false;
+        /// Send the link to a recipient who has not completed his answer.
+        NotifyUnfinished                      = "unfinished",    Awaited 1,    "notify", true,  false;
+        /// Enter a mail to a customer in his register, and follow it to its end.
+        Receive                               = "receive",       Background 2, "follow", false, false;
+        /// Call the recipient's webhooks.
+        CallReceived { topic: ReceivedTopic } = "call-received", Background 1, "call",   false, false;
+        /// Erase a mail's content once more, since a task that was running may have stored it again.
+        Erase                                 = "erase",         Background 4, "erase",  false, false;
+    }
+    Mailing(MailingId, MailingAction) {
+        /// Certify a row, and queue the next. `start` is when sending was started, in milliseconds.
+        SendRow { start: u64, number: u32 } = "row",     Background 3, "mailing", false, false;
+        /// Watch the mailing, and mail its summaries. `watcher` is the id of this task.
+        Summarize { watcher: i64 }          = "summary", Background 3, "notify",  true,  false;
+    }
+}
+
+impl TaskKind {
+    /// What it is called in logs and metrics, which the manual shows.
+    pub(crate) const fn label(self) -> &'static str {
+        self.properties().label
+    }
+
+    /// Whether it counts against the relay's rate limit.
+    pub(crate) const fn sends_mail(self) -> bool {
+        self.properties().sends_mail
+    }
+
+    /// Whether it mails a notification that can contain the letter to the sender, or to an address of her choice.
+    pub(crate) const fn is_for_sender(self) -> bool {
+        self.properties().is_for_sender
+    }
 }
 
 impl Task {
-    /// A task that issues the mail's certificates again. `occasion` keeps it distinct from one that is already running.
-    pub(crate) fn reissue(mail: &str) -> Self {
-        Self::Reissue { mail: mail.to_owned(), occasion: fairpost::now().millis() }
+    /// A task that issues the mail's certificates again, even if one is running.
+    pub(crate) fn reissue(mail: &MailId) -> Self {
+        MailAction::Reissue { occasion: fairpost::now().millis() }.on(mail)
     }
 
-    /// Its name in the database. `occasion` and `watcher` distinguish tasks of one kind for the same mail or mailing.
+    pub const fn label(&self) -> &'static str {
+        self.kind().label()
+    }
+
+    /// Its subject, if that is a mail.
+    pub(crate) const fn mail(&self) -> Option<&MailId> {
+        if let Self::Mail(id, _) = self { Some(id) } else { None }
+    }
+
+    /// Its name in the database.
     pub(crate) fn name(&self) -> String {
-        let (family, suffix) = match self {
-            Self::Deliver { .. } => (family::DELIVER, String::new()),
-            Self::Retry { attempt, .. } => (family::RETRY, format!(":{attempt}")),
-            Self::Reinvite { attempt, .. } => (family::REINVITE, format!(":{attempt}")),
-            Self::Resend { .. } => (family::RESEND, String::new()),
-            Self::CallReport { report, .. } => (family::CALL_REPORT, format!(":{report}")),
-            Self::Post { .. } => (family::POST, String::new()),
-            Self::NotifyCertificate { .. } => (family::NOTIFY, format!(":{}", family::CERTIFICATE)),
-            Self::NotifyPosted { .. } => (family::NOTIFY, ":posted".to_owned()),
-            Self::NotifyCopy { number, .. } => (family::COPY, format!(":{number}")),
-            Self::NotifyWithdrawal { .. } => (family::NOTIFY, ":recipient".to_owned()),
-            Self::Remind { number, .. } => (family::REMIND, format!(":{number}")),
-            Self::NotifyAcceptance { .. } => (family::ACCEPTED, String::new()),
-            Self::NotifyUnfinished { .. } => (family::UNFINISHED, String::new()),
-            Self::Receive { .. } => (family::RECEIVE, String::new()),
-            Self::CallReceived { topic, .. } => (family::CALL_RECEIVED, format!(":{}", topic.name())),
-            Self::Erase { .. } => (family::ERASE, String::new()),
-            Self::Reissue { occasion, .. } => (family::REISSUE, format!(":{occasion}")),
-            Self::SendRow { start, number, .. } => (family::ROW, format!(":{start}:{number}")),
-            Self::Summarize { watcher, .. } => (family::SUMMARY, format!(":{watcher}")),
-            Self::Follow { .. } => (family::FOLLOW, String::new()),
-            Self::Withdraw { .. } => (family::WITHDRAW, String::new()),
-            Self::Notify { stage, .. } => (family::NOTIFY, format!(":{}", stage.name())),
-            Self::Report { report, .. } => (family::REPORT, format!(":{report}")),
-            Self::Call { stage, .. } => (family::CALL, format!(":{}", stage.name())),
-        };
-        format!("{}:{}{suffix}", family.word(), self.mail())
+        let Properties { word, fixed_detail, .. } = self.kind().properties();
+        let details = fixed_detail.map(str::to_owned).into_iter().chain(self.write_fields());
+        details.fold(format!("{word}:{}", self.subject()), |name, detail| name + ":" + &detail)
     }
 
     /// Parses a task's name; `None` if it is unknown, as when another version wrote it.
     pub(crate) fn from_name(name: &str) -> Option<Self> {
-        let mut words = name.split(':');
-        let (kind, mail) = (words.next()?, words.next()?.to_owned());
-        let detail = words.next();
-        Some(match (kind, detail.and_then(Stage::from_name)) {
-            ("report", _) => Self::Report { mail, report: detail?.to_owned() },
-            ("deliver", None) => Self::Deliver { mail },
-            ("retry", _) => Self::Retry { mail, attempt: Attempt::from_name(detail?)? },
-            ("reinvite", _) => Self::Reinvite { mail, attempt: Attempt::from_name(detail?)? },
-            ("resend", None) => Self::Resend { mail },
-            ("call-report", _) => Self::CallReport { mail, report: detail?.to_owned() },
-            ("post", None) => Self::Post { mail },
-            ("notify", None) if detail == Some(family::CERTIFICATE) => Self::NotifyCertificate { mail },
-            ("notify", None) if detail == Some("posted") => Self::NotifyPosted { mail },
-            ("copy", None) => Self::NotifyCopy { mail, number: detail?.parse().ok()? },
-            ("notify", None) if detail == Some("recipient") => Self::NotifyWithdrawal { mail },
-            ("remind", None) => Self::Remind { mail, number: detail?.parse().ok()? },
-            ("accepted", None) => Self::NotifyAcceptance { exchange: mail },
-            ("unfinished", None) => Self::NotifyUnfinished { exchange: mail },
-            ("receive", None) => Self::Receive { exchange: mail },
-            ("call-received", None) => Self::CallReceived {
-                exchange: mail,
-                topic: ReceivedTopic::ALL.into_iter().find(|topic| Some(topic.name()) == detail)?,
-            },
-            ("erase", None) => Self::Erase { exchange: mail },
-            ("reissue", None) => Self::Reissue { mail, occasion: detail?.parse().ok()? },
-            ("row", None) => Self::SendRow {
-                mailing: mail,
-                start: detail?.parse().ok()?,
-                number: words.next()?.parse().ok()?,
-            },
-            ("summary", None) => Self::Summarize { mailing: mail, watcher: detail?.parse().ok()? },
-            ("follow", None) => Self::Follow { mail },
-            ("withdraw", None) => Self::Withdraw { mail },
-            ("notify", Some(stage)) => Self::Notify { mail, stage },
-            ("call", Some(stage)) => Self::Call { mail, stage },
-            _ => return None,
+        TaskKind::ALL.iter().find_map(|kind| {
+            let (Properties { word, fixed_detail, .. }, mut parts) = (kind.properties(), name.split(':'));
+            let id = parts.next().filter(|part| *part == word).and(parts.next())?;
+            let has_detail = fixed_detail.is_none_or(|detail| parts.next() == Some(detail));
+            Self::from_fields(*kind, id, parts).filter(|_| has_detail)
         })
     }
+}
 
-    /// What it is called in logs and metrics. `follow` polls for the verdict, `post` fetches the proof of posting, and
-    /// `call` calls webhooks.
-    pub const fn kind(&self) -> &'static str {
-        match self {
-            Self::Deliver { .. } | Self::Retry { .. } | Self::Reinvite { .. } | Self::Resend { .. } => {
-                "deliver"
+/// A field of an action, as a part of a task's name. It has no colon.
+trait Field: Sized {
+    fn write(&self) -> String;
+    fn parse(text: &str) -> Option<Self>;
+}
+
+macro_rules! fields {
+    ($($($type:ty),* => |$value:ident| $write:expr, |$text:ident| $parse:expr;)*) => {$($(
+        impl Field for $type {
+            fn write(&self) -> String {
+                let $value = self;
+                $write
             }
-            Self::Follow { .. } | Self::Receive { .. } | Self::Erase { .. } => "follow",
-            Self::Withdraw { .. } => "withdraw",
-            Self::Post { .. } => "post",
-            Self::Remind { .. } => "remind",
-            Self::SendRow { .. } => "mailing",
-            Self::Notify { .. }
-            | Self::NotifyPosted { .. }
-            | Self::NotifyCertificate { .. }
-            | Self::NotifyCopy { .. }
-            | Self::NotifyWithdrawal { .. }
-            | Self::NotifyAcceptance { .. }
-            | Self::NotifyUnfinished { .. }
-            | Self::Reissue { .. }
-            | Self::Summarize { .. }
-            | Self::Report { .. } => "notify",
-            Self::Call { .. } | Self::CallReport { .. } | Self::CallReceived { .. } => "call",
-        }
-    }
 
-    /// The id of its mail or mailing, or the exchange.
-    pub fn mail(&self) -> &str {
-        match self {
-            Self::Deliver { mail }
-            | Self::Retry { mail, .. }
-            | Self::Reinvite { mail, .. }
-            | Self::Resend { mail }
-            | Self::CallReport { mail, .. }
-            | Self::Post { mail }
-            | Self::NotifyPosted { mail }
-            | Self::NotifyCertificate { mail }
-            | Self::NotifyCopy { mail, .. }
-            | Self::NotifyWithdrawal { mail }
-            | Self::Remind { mail, .. }
-            | Self::NotifyAcceptance { exchange: mail }
-            | Self::NotifyUnfinished { exchange: mail }
-            | Self::Receive { exchange: mail }
-            | Self::CallReceived { exchange: mail, .. }
-            | Self::Erase { exchange: mail }
-            | Self::Reissue { mail, .. }
-            | Self::SendRow { mailing: mail, .. }
-            | Self::Summarize { mailing: mail, .. }
-            | Self::Follow { mail }
-            | Self::Withdraw { mail }
-            | Self::Notify { mail, .. }
-            | Self::Report { mail, .. }
-            | Self::Call { mail, .. } => mail,
+            fn parse($text: &str) -> Option<Self> {
+                $parse
+            }
         }
-    }
+    )*)*};
+}
+
+fields! {
+    usize, u32, u64, i64 => |number| number.to_string(), |text| text.parse().ok();
+    String => |report| report.clone(), |text| Some(text.to_owned());
+    Attempt => |attempt| attempt.to_string(), |text| Self::from_name(text);
+    Stage => |stage| stage.name().to_owned(), |text| Self::from_name(text);
+    ReceivedTopic => |topic| topic.name().to_owned(), |text| Self::ALL.into_iter().find(|topic| topic.name() == text);
 }
 
 /// The result of running a task.

@@ -148,11 +148,11 @@ impl Files {
     }
 
     /// The names in one directory that `select` keeps. It gets a page at a time, so the others need no memory.
-    pub(crate) async fn list_where<F: Future<Output = anyhow::Result<Vec<String>>>>(
+    pub(crate) async fn list_where<T, F: Future<Output = anyhow::Result<Vec<T>>>>(
         &self,
         directory: &'static str,
         select: impl Fn(Vec<String>) -> F,
-    ) -> anyhow::Result<Vec<String>> {
+    ) -> anyhow::Result<Vec<T>> {
         const PAGE_SIZE: usize = 512;
         let (sender, mut names) = tokio::sync::mpsc::channel(PAGE_SIZE);
         let selecting = async {

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::pages::PageState;
 use super::submit::DemoMailSubmitter;
-use crate::model::{Mail, MailObject, SecondFactor, Stage};
+use crate::model::{Mail, MailId, MailObject, SecondFactor, Stage};
 use crate::services::smtp::{ReturnPath, page};
 
 const ACTION_TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,7 +34,7 @@ pub(super) enum Action {
 /// Responds with the mail once the API shows the action's result.
 pub(super) async fn handle_action(
     State(state): State<PageState>,
-    Path((id, action)): Path<(String, Action)>,
+    Path((id, action)): Path<(MailId, Action)>,
 ) -> Result<Json<MailObject>, (StatusCode, String)> {
     if matches!(state.gateway.store.mail(&id).await, Ok(None)) {
         return Err((
@@ -52,7 +52,7 @@ pub(super) async fn handle_action(
 }
 
 /// Plays the recipient or his mail server, and waits for the resulting stage. `Stage::Sealed` means not sent yet.
-async fn perform_action(state: &PageState, id: &str, action: Action) -> anyhow::Result<Mail> {
+async fn perform_action(state: &PageState, id: &MailId, action: Action) -> anyhow::Result<Mail> {
     let target_stage = match action {
         Action::Accept => Stage::Accepted,
         Action::Decline => Stage::Refused,
@@ -79,7 +79,7 @@ async fn perform_action(state: &PageState, id: &str, action: Action) -> anyhow::
 
 async fn wait_for_stage(
     state: &PageState,
-    id: &str,
+    id: &MailId,
     is_reached: impl Fn(Stage) -> bool,
 ) -> anyhow::Result<Mail> {
     loop {
@@ -123,7 +123,7 @@ async fn send_dsn(
     reply: &str,
 ) -> anyhow::Result<()> {
     let config = &state.gateway.config;
-    let to = ReturnPath::Invitation(mail.id.clone()).address(config);
+    let to = ReturnPath::Invitation(mail.id.to_string()).address(config);
     let text = format!(
         "From: MAILER-DAEMON@mx.example.net\nTo: {to}\nSubject: Delivery report\nMIME-Version: 1.0\n\
          Content-Type: multipart/report; report-type=delivery-status; boundary=b\n\n--b\n\n{reply}\n--b\n\

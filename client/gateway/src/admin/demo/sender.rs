@@ -18,7 +18,7 @@ use serde::Deserialize;
 use super::BEN;
 use super::pages::PageState;
 use super::submit::DemoMailSubmitter;
-use crate::model::ReceivedObject;
+use crate::model::{Exchange, ReceivedObject};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -67,6 +67,6 @@ async fn send(state: &PageState, to: &str, mut letter: Vec<u8>) -> anyhow::Resul
     let port = gateway.config.submission.as_ref().and_then(|settings| settings.inbound_listen);
     let submitter = DemoMailSubmitter::Inbound(port.context("the demo has no inbound port")?);
     submitter.submit(&gateway.config, BEN, to.as_str(), &invitation).await?;
-    let mail = gateway.store.received(&sealed.exchange.to_string()).await?;
+    let mail = gateway.store.received(&Exchange::from(sealed.exchange)).await?;
     Ok(ReceivedObject::new(&mail.context("the gateway did not take the mail: see its log")?))
 }

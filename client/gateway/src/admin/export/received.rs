@@ -10,7 +10,9 @@ use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::received::enter_unchecked_among;
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{ReceivedMail, ReceivedObject, ReceivedStage, Stage, TimelineEventKind, spreadsheet_cell};
+use crate::model::{
+    Exchange, ReceivedMail, ReceivedObject, ReceivedStage, Stage, TimelineEventKind, spreadsheet_cell,
+};
 use crate::storage::files::SpooledBuffer;
 
 pub(super) const DIRECTORY: &str = "received";
@@ -21,10 +23,10 @@ const COLUMNS: [&str; 9] =
 /// neither, or was never invited.
 pub(super) async fn recipient_side(
     gateway: &Gateway,
-    exchange: &str,
+    exchange: &Exchange,
 ) -> anyhow::Result<Option<ReceivedMail>> {
     let store = &gateway.store;
-    enter_unchecked_among(gateway, &[exchange.to_owned()]).await?;
+    enter_unchecked_among(gateway, std::slice::from_ref(exchange)).await?;
     if let Some(entry) = store.received(exchange).await? {
         return Ok(Some(entry));
     }
@@ -82,7 +84,7 @@ impl Export<'_> {
         let name = directory_name(mail.created, &mail.exchange);
         let written_files = self.write_files(&format!("{DIRECTORY}/{name}"), &mail.exchange, files).await?;
         let row = [
-            mail.exchange.clone(),
+            mail.exchange.to_string(),
             mail.sender.to_string(),
             mail.recipient.to_string(),
             mail.stage().name().to_owned(),

@@ -139,7 +139,7 @@ async fn sign_and_submit(
             if matches!(rejection.reason, Reason::Certificate | Reason::Invalid) =>
         {
             tracing::warn!(
-                exchange = delivery.exchange,
+                exchange = delivery.exchange.as_str(),
                 "the cluster rejected a recipient's acceptance or refusal: {}",
                 rejection.message
             );
@@ -149,7 +149,7 @@ async fn sign_and_submit(
             return Ok(AcceptOrDeclineResult::CertificateRejected);
         }
         Err(ClusterRequestError::Client(error)) if error.is_retryable() => {
-            tracing::warn!(exchange = delivery.exchange, %error, "a recipient's acceptance or refusal did not reach the cluster");
+            tracing::warn!(exchange = delivery.exchange.as_str(), %error, "a recipient's acceptance or refusal did not reach the cluster");
             return schedule_verdict_check(agent, delivery, AcceptOrDeclineResult::Unreachable).await;
         }
         Err(error) => {

@@ -47,7 +47,7 @@ use tokio::task::spawn_blocking;
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 pub use crate::model::WaivedAuthFactor;
-use crate::model::{Mail, MailOptions, Repetition, Stage, domain, random_id};
+use crate::model::{Exchange, Mail, MailId, MailOptions, Repetition, Stage, domain, random_id};
 use crate::storage::files::{EncryptingWriter, SpooledBuffer};
 use crate::storage::store::mail_files::SubmittedFiles;
 pub(crate) use daily_limit::DailyLimit;
@@ -357,7 +357,7 @@ async fn seal(
     let (sealed, attachments, letter_sha256, (sealed_part, header), opening) =
         sealing.await.context("sealing")?.context("sealing")?;
 
-    let exchange = sealed.exchange.to_string();
+    let exchange = Exchange::from(sealed.exchange);
     let opening_days = gateway.config.opening_days_for(&sender, &plan.options);
     let needs_opening = opening_days != Some(0) || !plan.options.is_silent;
     if let Err(rejection) = Box::pin(quota::reserve(gateway, domain(&sender), &exchange, size)).await {
@@ -367,7 +367,7 @@ async fn seal(
     let files =
         Box::pin(store.put_submission(&exchange, sealed_part, needs_opening.then_some(opening))).await?;
     let mail = Mail {
-        id: random_id(),
+        id: MailId::new(random_id()),
         fingerprint,
         sender,
         // Use the card's spelling of the address, whose case may differ.

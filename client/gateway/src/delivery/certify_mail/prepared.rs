@@ -13,7 +13,8 @@ use super::validation::ValidatedMail;
 use super::{DailyLimit, SealingPlan, SubmissionRejection, SubmittedMail, admit, repetition, seal};
 use crate::delivery::gateway::Gateway;
 use crate::model::{
-    MAX_CONCURRENT_MAIL_BYTES, Mail, MailForPickup, OptionDigests, Repetition, Task, random_id,
+    ExchangeAction, MAX_CONCURRENT_MAIL_BYTES, Mail, MailAction, MailForPickup, OptionDigests, PickupLink,
+    Repetition, random_id,
 };
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::mail_files::SubmittedFiles;
@@ -153,9 +154,9 @@ async fn insert(
     identity: Option<Vec<u8>>,
 ) -> Result<bool, FailedInsert> {
     let is_for_customer = gateway.config.is_customer(&mail.recipient);
-    let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
-    tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
-    tasks.extend(is_for_customer.then(|| Task::Receive { exchange: mail.exchange.clone() }));
+    let mut tasks = vec![MailAction::Deliver.on(&mail.id)];
+    tasks.extend(gateway.config.evidence.posting.then(|| MailAction::Post.on(&mail.id)));
+    tasks.extend(is_for_customer.then(|| ExchangeAction::Receive.on(&mail.exchange)));
     // Under CMP2 only the recipient or his own provider has the key that decrypts the mail, unless it was made here.
     let has_pickup_here =
         mail.protocol == Protocol::Cmp1 || mail.options.needs_one_time_key() || is_for_customer;
@@ -166,7 +167,7 @@ async fn insert(
 /// The mail as its recipient sees it.
 fn mail_for_pickup(mail: &Mail, identity: Option<Vec<u8>>) -> MailForPickup {
     MailForPickup {
-        link: random_id(),
+        link: PickupLink::new(random_id()),
         exchange: mail.exchange.clone(),
         cluster: mail.cluster.clone(),
         sender: mail.sender.clone(),

@@ -5,6 +5,7 @@ use anyhow::Context as _;
 use super::SubmissionRejection;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
+use crate::model::Exchange;
 
 /// Smaller mails neither count nor are refused, so a full quota stops no ordinary letter.
 const MIN_COUNTED_BYTES: u64 = 1_000_000;
@@ -57,7 +58,7 @@ pub(crate) async fn check_quota_for_all(
 pub(super) async fn reserve(
     gateway: &Gateway,
     domain: &str,
-    exchange: &str,
+    exchange: &Exchange,
     bytes: u64,
 ) -> Result<(), SubmissionRejection> {
     if bytes < MIN_COUNTED_BYTES {

@@ -6,6 +6,7 @@ use fairpost::Address;
 use fairpost::internal::address;
 
 use super::MailOptionName;
+use crate::model::MailId;
 use crate::services::customers::CaRevokedError;
 
 /// Why a mail was not certified. Nothing of it was stored.
@@ -126,7 +127,7 @@ pub(crate) enum SubmissionRejection {
     )]
     Repeated {
         /// The earlier mail's id.
-        mail: String,
+        mail: MailId,
         /// `factor` or `confirmer`.
         field: &'static str,
     },

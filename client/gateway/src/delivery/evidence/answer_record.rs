@@ -11,7 +11,7 @@ use fairpost_proto::evidence::{Nro, Nrr, Refusal};
 use fairpost_proto::ids::Digest;
 
 use crate::delivery::gateway::Gateway;
-use crate::model::{Mail, Stage, TimelineEventKind};
+use crate::model::{Exchange, Mail, Stage, TimelineEventKind};
 use crate::services::user_certificate_ca;
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl AnswerRecord {
         let Some(signer) = signer_chain(proof) else { return Ok(Self::default()) };
         let nro = Signed::<Nro>::parse(&proof.nro)?;
         let terms = &nro.payload().terms;
-        let exchange = terms.exchange().to_string();
+        let exchange = Exchange::from(terms.exchange());
         let key = signer.leaf_key().key_id();
         let delivery = gateway.store.delivery_by_exchange(&exchange).await?;
         // Whether the pickup page has signed is unknown for a customer's key, and after archiving or an erasure.

@@ -17,7 +17,7 @@ use super::answer_record::AnswerRecord;
 use super::{ProofOrigin, statements};
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
-use crate::model::{Mail, PROGRAM_LOGIN, Stage, TimelineEventKind};
+use crate::model::{Exchange, Mail, PROGRAM_LOGIN, Stage, TimelineEventKind};
 use crate::storage::certificates::reserve_memory;
 use crate::storage::files::SpooledBuffer;
 
@@ -58,7 +58,7 @@ pub(crate) async fn map_with_seal<'i, T, U, F: Future<Output = U>>(
 
 /// The exchange that a certificate is about.
 pub(super) struct CertifiedMailDetails<'c> {
-    pub(super) exchange: &'c str,
+    pub(super) exchange: &'c Exchange,
     language: &'c str,
     /// The customer and the time of submission; `None` for a mail from another provider.
     submission: Option<(Option<&'c Address>, Timestamp)>,
@@ -90,7 +90,7 @@ impl<'c> CertifiedMailDetails<'c> {
         }
     }
 
-    pub(super) const fn of_inbound(exchange: &'c str, language: &'c str) -> Self {
+    pub(super) const fn of_inbound(exchange: &'c Exchange, language: &'c str) -> Self {
         Self {
             exchange,
             language,
@@ -110,7 +110,7 @@ pub(super) async fn write(
     inputs: DeliveryCertificateInputs,
 ) -> anyhow::Result<Option<Vec<u8>>> {
     let give_up = |error: &dyn std::fmt::Display| {
-        tracing::error!(exchange = details.exchange, %error, "the delivery certificate (PDF) cannot be created");
+        tracing::error!(exchange = details.exchange.as_str(), %error, "the delivery certificate (PDF) cannot be created");
         Ok(None)
     };
     let DeliveryCertificateInputs { proof, posting, sealed_mail, opening, subject, mut provider_statements } =

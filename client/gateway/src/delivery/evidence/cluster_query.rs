@@ -13,8 +13,8 @@ use fairpost_proto::{mail_sealing, sealed_mail_header};
 
 use super::ProofOrigin;
 use crate::delivery::gateway::Gateway;
-use crate::model::Mail;
 use crate::model::custody::{MailFile, Reader};
+use crate::model::{Exchange, Mail};
 use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::mail_files::MailFiles;
@@ -65,7 +65,7 @@ async fn load_header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMai
     for kind in [MailFile::Header, MailFile::Sealed] {
         let file = files.read_usable(kind).await?;
         let header = file.and_then(|file| SealedMail::read_header(BufReader::new(file)).ok());
-        if let Some(header) = header.filter(|header| header.exchange().to_string() == mail.exchange) {
+        if let Some(header) = header.filter(|header| Exchange::from(header.exchange()) == mail.exchange) {
             store.store_sealed_header(&mail.exchange, &header.header()).await?;
             return Ok(header);
         }
@@ -104,7 +104,9 @@ pub(super) async fn read_or_fetch_proof(
     {
         match Box::pin(refetch_proof(gateway, mail, files)).await {
             Ok(fetched) => bytes = fetched,
-            Err(error) => tracing::warn!(mail = mail.id, "cannot fetch a lost proof again: {error:#}"),
+            Err(error) => {
+                tracing::warn!(mail = mail.id.as_str(), "cannot fetch a lost proof again: {error:#}")
+            }
         }
     }
     Ok((!bytes.is_empty()).then(|| bytes.into()))
@@ -126,7 +128,7 @@ async fn refetch_proof(gateway: &Gateway, mail: &Mail, files: &MailFiles) -> any
     let bytes = query.fetch_proof().await?.0.to_bytes();
     files.put(MailFile::Proof, bytes.clone()).await?;
     tracing::warn!(
-        mail = mail.id,
+        mail = mail.id.as_str(),
         "{} was missing or damaged, and has been fetched again",
         MailFile::Proof.name(&mail.exchange)
     );

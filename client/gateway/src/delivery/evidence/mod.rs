@@ -93,7 +93,11 @@ pub(crate) async fn fetch_posting_proof(
     let response = cluster.call_with_breaker(Box::pin(cluster.client.post(sender, header))).await;
     let posting = match response.context("cannot get the proof of posting from the cluster")? {
         Err(client::Error::Rejected(rejection)) if rejection.reason == client::Reason::Certificate => {
-            tracing::warn!(mail = mail.id, "the cluster returned no proof of posting: {}", rejection.message);
+            tracing::warn!(
+                mail = mail.id.as_str(),
+                "the cluster returned no proof of posting: {}",
+                rejection.message
+            );
             return Ok(());
         }
         response => response?,

@@ -13,6 +13,7 @@ use fairpost_proto::cose::unverified_payload;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::ClusterId;
 
+use crate::model::Exchange;
 use crate::services::clusters::ClusterPool;
 
 pub(crate) struct ProofOrigin<'p> {
@@ -23,7 +24,7 @@ pub(crate) struct ProofOrigin<'p> {
 
 impl<'p> ProofOrigin<'p> {
     /// Reads the fields with which both a proof and a proof of posting begin. Verifies no signature.
-    pub(crate) fn of(proof: &'p [u8], exchange: &str) -> anyhow::Result<Self> {
+    pub(crate) fn of(proof: &'p [u8], exchange: &Exchange) -> anyhow::Result<Self> {
         let mut reader = Reader::new(proof);
         let mut map = reader.map()?;
         map.key(&mut reader, 0)?;
@@ -33,7 +34,7 @@ impl<'p> ProofOrigin<'p> {
         map.key(&mut reader, 2)?;
         let nro = reader.bytes()?;
         let terms = unverified_payload::<Nro>(nro)?.terms;
-        ensure!(terms.exchange().to_string() == exchange, "the stored proof belongs to another mail");
+        ensure!(Exchange::from(terms.exchange()) == *exchange, "the stored proof belongs to another mail");
         Ok(Self { cluster: terms.cluster, embedded_trust, nro })
     }
 

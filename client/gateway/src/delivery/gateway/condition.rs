@@ -7,13 +7,14 @@ use std::time::Instant;
 
 use fairpost::Timestamp;
 
+use crate::model::PickupLink;
 use crate::storage::store::{self, Store};
 
 /// Limits the memory for failed visits: while the database is down, invented links look like real ones.
 const MAX_FAILED_VISITS: usize = 10_000;
 
 /// A link, and whether the request was to show the mail.
-type Visit = (String, bool);
+type Visit = (PickupLink, bool);
 
 #[derive(Default)]
 pub(crate) struct HealthState {

@@ -23,7 +23,9 @@ use crate::model::mailing::{
     CommonLetter, MAX_IN_FLIGHT, Mailing, Row, StoredFile, UnsentReason, held_until,
 };
 use crate::model::reference::SENT_BY;
-use crate::model::{Mail, MailingPlace, SecondFactor, Task, TaskOutcome, is_same};
+use crate::model::{
+    Mail, MailAction, MailingAction, MailingId, MailingPlace, SecondFactor, TaskOutcome, is_same,
+};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::doubts::SendUncertainty;
 use crate::storage::store::{self, millis};
@@ -37,7 +39,7 @@ const HOLD_POLL_INTERVAL: Span = Span::from_seconds(300);
 /// Waits while too many invitations are queued, and does nothing if the mailing was restarted since `started_millis`.
 pub(crate) async fn send_row(
     gateway: &Gateway,
-    mailing_id: &str,
+    mailing_id: &MailingId,
     started_millis: u64,
     row_number: u32,
     max_rows: usize,
@@ -63,7 +65,7 @@ pub(crate) async fn send_row(
         Some(Row { number, .. }) => {
             store
                 .add_task_at(
-                    Task::SendRow { mailing: mailing.id, start: started_millis, number },
+                    MailingAction::SendRow { start: started_millis, number }.on(&mailing.id),
                     fairpost::now(),
                 )
                 .await?
@@ -98,7 +100,7 @@ pub(crate) async fn hold_invitation(gateway: &Gateway, mail: &Mail) -> anyhow::R
     if hold_deadline <= now
         && gateway.store.send_uncertainty(mail).await? != Some(SendUncertainty::RestoredFromBackup)
     {
-        gateway.store.make_due_now(&Task::Withdraw { mail: mail.id.clone() }).await?;
+        gateway.store.make_due_now(&MailAction::Withdraw.on(&mail.id)).await?;
     }
     Ok(TaskOutcome::Again(now.plus(HOLD_POLL_INTERVAL).min(if now < hold_deadline {
         hold_deadline
@@ -167,7 +169,12 @@ async fn record_outcome(
         Err(SubmissionRejection::Malware { finding }) => (UnsentReason::Malware, finding),
         Err(rejection) => (unsent_reason(&rejection), rejection.to_string()),
     };
-    tracing::warn!(mailing = mailing.id, row = row.number, ?reason, "a row of a mailing stays unsent");
+    tracing::warn!(
+        mailing = mailing.id.as_str(),
+        row = row.number,
+        ?reason,
+        "a row of a mailing stays unsent"
+    );
     Ok(store.mark_rows_unsent(&mailing.id, &[row.number], reason, &detail).await?)
 }
 

@@ -14,7 +14,7 @@ use crate::common::idn::display_address;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
 use crate::model::mailing::{Mailing, Phase, RowProgress, RowState, count, counts_by_status};
-use crate::model::{DeliveryReport, Mail, MailingPlace, Stage, TaskOutcome, TimelineEventKind};
+use crate::model::{DeliveryReport, Mail, MailingId, MailingPlace, Stage, TaskOutcome, TimelineEventKind};
 use crate::services::smtp::ReturnPath;
 use crate::storage::store::mailings::SummaryState;
 
@@ -58,7 +58,7 @@ fn summarized_row(mail: &Mail) -> Option<&MailingPlace> {
 /// Sends a mailing's summary if its phase has advanced or it has new obstacles, and schedules the next check.
 pub(crate) async fn summarize(
     gateway: &Gateway,
-    mailing_id: &str,
+    mailing_id: &MailingId,
     summary_task_id: i64,
     now: Timestamp,
 ) -> anyhow::Result<TaskOutcome> {
@@ -150,11 +150,8 @@ pub(crate) async fn content_retention_end(
     mailing: &Mailing,
     rows: &[RowProgress],
 ) -> anyhow::Result<Option<Timestamp>> {
-    let first_to_expire = rows
-        .iter()
-        .map(RowProgress::first_letter)
-        .filter_map(|row| row.expires.zip(row.mail.as_deref()))
-        .min();
+    let first_to_expire =
+        rows.iter().map(RowProgress::first_letter).filter_map(|row| row.expires.zip(row.mail.as_ref())).min();
     let Some((_, id)) = first_to_expire.filter(|_| mailing.metadata.is_summarized) else { return Ok(None) };
     Ok(gateway.store.mail(id).await?.map(|mail| gateway.config.content_kept_until(&mail)))
 }
@@ -273,7 +270,7 @@ impl Summary<'_> {
         let mut text_ids = BTreeSet::new();
         let mut invalid_pdfs = BTreeSet::new();
         for rows in self.rows.chunks(MAILS_PER_QUERY) {
-            let mails: Vec<_> = rows.iter().filter_map(|row| row.first_letter().mail.as_deref()).collect();
+            let mails: Vec<_> = rows.iter().filter_map(|row| row.first_letter().mail.as_ref()).collect();
             for Mail { options, .. } in self.gateway.store.mails_by_id(&mails).await? {
                 text_ids.extend(options.is_name_dropped.then_some("portal-doubt-name"));
                 text_ids.extend(options.warnings.iter().map(|warning| warning.text_id()));
@@ -297,7 +294,7 @@ impl Summary<'_> {
             let detail = stored.map(|(_, detail)| detail).unwrap_or_default();
             return Ok(texts.format(&reason.text_id(), &[("reason", &detail)]));
         }
-        let mail = store.mail(row.mail.as_deref().unwrap_or_default()).await?;
+        let mail = store.mails_by_id(row.mail.as_ref().as_slice()).await?.pop();
         let timeline = match mail.filter(|mail| !matches!(mail.stage, Stage::Refused | Stage::Undeliverable))
         {
             Some(mail) => store.timeline(&mail.exchange).await?,

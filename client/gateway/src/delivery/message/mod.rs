@@ -25,7 +25,7 @@ use crate::common::i18n::LocalizedTexts;
 use crate::config::Config;
 use crate::delivery::brand::Brand;
 use crate::delivery::header_text;
-use crate::model::reference;
+use crate::model::{Exchange, reference};
 use crate::storage::files::SpooledBuffer;
 pub(crate) use layout::TextBlock;
 pub(crate) use recipient_invitation::{PICKUP_AT_SENDER, RecipientInvitationMail, factor_notice};
@@ -92,7 +92,7 @@ impl Message {
     }
 
     /// Adds the certified mail's reference number to this message's subject and to its table of facts.
-    pub(crate) fn with_mail_number(mut self, texts: &LocalizedTexts, exchange: &str) -> Self {
+    pub(crate) fn with_mail_number(mut self, texts: &LocalizedTexts, exchange: &Exchange) -> Self {
         self.subject = subject_with_number(texts, &self.subject, exchange);
         let fact = number_fact(texts, exchange);
         match self.blocks.iter_mut().find(|block| matches!(block, TextBlock::Facts(_))) {
@@ -169,13 +169,13 @@ impl Message {
 
 /// Appends the mail's reference number, so that mail clients don't thread different mails. The number is not shortened,
 /// since it could then look like a one-time code, and not in the template, which a provider can replace.
-fn subject_with_number(texts: &LocalizedTexts, subject: &str, exchange: &str) -> String {
+fn subject_with_number(texts: &LocalizedTexts, subject: &str, exchange: &Exchange) -> String {
     let (label, number) = number_fact(texts, exchange);
     format!("{subject} - {label} {number}")
 }
 
 /// The label and value of a mail's reference number, for [`TextBlock::Facts`].
-pub(crate) fn number_fact(texts: &LocalizedTexts, exchange: &str) -> (String, String) {
+pub(crate) fn number_fact(texts: &LocalizedTexts, exchange: &Exchange) -> (String, String) {
     (texts.get("label-number"), reference::mail_number(exchange).to_owned())
 }
 

@@ -5,7 +5,7 @@ use fairpost::{Address, Timestamp};
 use super::{Attachment, Message, TextBlock, subject_with_number};
 use crate::common::i18n::LocalizedTexts;
 use crate::config::Config;
-use crate::model::{MailOptions, SecondFactor, sender_label};
+use crate::model::{Exchange, MailOptions, SecondFactor, sender_label};
 use crate::services::smtp::SEALED_MARKER_FIELD;
 use crate::storage::files::SpooledBuffer;
 
@@ -20,7 +20,7 @@ pub(crate) struct RecipientInvitationMail<'i> {
     pub(crate) sender: &'i Address,
     pub(crate) recipient: &'i Address,
     pub(crate) options: &'i MailOptions,
-    pub(crate) exchange: &'i str,
+    pub(crate) exchange: &'i Exchange,
     pub(crate) created: Timestamp,
     pub(crate) expires: Timestamp,
     /// The URL of the pickup page; `None` if the recipient's own provider or software opens the mail.

@@ -2,7 +2,7 @@ use mail_parser::MessageParser;
 
 use super::*;
 use crate::delivery::gateway::Gateway;
-use crate::model::MailOptions;
+use crate::model::{Exchange, MailOptions};
 use crate::testing::{PNG, Provider};
 
 const HOSTILE: &str = "x\r\nBcc: all@example.org\r\n\r\n<script>alert(1)</script>\u{202e}\u{1b}[2J";
@@ -22,7 +22,7 @@ fn invitation(gateway: &Gateway, sender: &str, options: &MailOptions) -> Message
         sender: &sender,
         recipient: &Address::parse("ben@example.net").unwrap(),
         options,
-        exchange: &"1234567890".repeat(6),
+        exchange: &Exchange::new("1234567890".repeat(6)),
         created: at,
         expires: at,
         pickup_url: Some("https://pickup.example.org/m/1".to_owned()),

@@ -17,12 +17,15 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
 use crate::model::custody::{MailFile, Reader};
 use crate::model::{
-    DeliveryReport, Mail, MailForPickup, Obstacle, Purpose, TaskOutcome, random_id, without_secrets,
+    DeliveryReport, Exchange, Mail, MailForPickup, Obstacle, Purpose, TaskOutcome, random_id, without_secrets,
 };
 use crate::services::smtp::{self, ReturnPath};
 
 /// Tells the recipient that his acceptance has taken effect, and when.
-pub(super) async fn notify_of_acceptance(gateway: &Gateway, exchange: &str) -> anyhow::Result<TaskOutcome> {
+pub(super) async fn notify_of_acceptance(
+    gateway: &Gateway,
+    exchange: &Exchange,
+) -> anyhow::Result<TaskOutcome> {
     let store = &gateway.store;
     let Some(delivery) = store.delivery_by_exchange(exchange).await? else { return Ok(TaskOutcome::Done) };
     let Some(mail) = store.mail_by_exchange(exchange).await? else {
@@ -93,7 +96,7 @@ async fn poll_inbound(gateway: &Gateway, delivery: &MailForPickup) -> anyhow::Re
 /// Sends the link to a recipient whose answer has led to no verdict.
 pub(super) async fn notify_of_unfinished_answer(
     gateway: &Gateway,
-    exchange: &str,
+    exchange: &Exchange,
 ) -> anyhow::Result<TaskOutcome> {
     let mail = gateway.store.mail_by_exchange(exchange).await?;
     if let Some(delivery) = gateway.store.delivery_by_exchange(exchange).await?
@@ -149,7 +152,10 @@ async fn send_notice(
         title: subject.clone(),
         subject,
         date: fairpost::now(),
-        id: format!("{:.32}@{domain}", hex::encode(Sha256::digest(format!("{text_id} {}", delivery.link)))),
+        id: format!(
+            "{:.32}@{domain}",
+            hex::encode(Sha256::digest(format!("{text_id} {}", delivery.link.expose_secret())))
+        ),
         extra_fields: vec![
             ("Auto-Submitted", "auto-generated".to_owned()),
             ("Reply-To", format!("<{reply_to}>")),
@@ -169,7 +175,11 @@ async fn send_notice(
         Err(smtp::Error::Permanent(reason))
             if fairpost_mime::dsn::Cause::of(&reason) != fairpost_mime::dsn::Cause::Provider =>
         {
-            tracing::warn!(exchange = delivery.exchange, reason, "the relay refused a notice to a recipient");
+            tracing::warn!(
+                exchange = delivery.exchange.as_str(),
+                reason,
+                "the relay refused a notice to a recipient"
+            );
             Ok(Some(reason))
         }
         result => Ok(result.map(|()| None)?),

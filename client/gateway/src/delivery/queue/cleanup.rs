@@ -170,7 +170,7 @@ async fn purge_all(
             match result {
                 Ok(count) => purged += count,
                 Err(error) => {
-                    tracing::error!(exchange, "not archiving a mail: {error:#}");
+                    tracing::error!(exchange = exchange.as_str(), "not archiving a mail: {error:#}");
                     failures += 1;
                 }
             }

@@ -26,7 +26,7 @@ use crate::delivery::message::{Message, RecipientInvitationMail};
 use crate::delivery::{clock, mailing};
 use crate::model::custody::{MailFile, Reader};
 use crate::model::{
-    Attempt, DeliveryReport, MAX_RESTART_DURATION, Mail, Obstacle, Purpose, Stage, Task, TaskOutcome,
+    Attempt, DeliveryReport, MAX_RESTART_DURATION, Mail, MailAction, Obstacle, Purpose, Stage, TaskOutcome,
     TimelineEventKind, domain, random_id,
 };
 use crate::services::smtp::{Error, OutgoingMail, RelayFailure, ReturnPath, message_id, page};
@@ -222,7 +222,7 @@ async fn handle_smtp_rejection(
     uncertainty: Option<SendUncertainty>,
 ) -> anyhow::Result<bool> {
     let store = &gateway.store;
-    tracing::info!(mail = mail.id, ?cause, reason, "an invitation was refused");
+    tracing::info!(mail = mail.id.as_str(), ?cause, reason, "an invitation was refused");
     let mut next_attempt = Attempt { number: attempt.number + 1, ..attempt };
     let mut retry_at = fairpost::now();
     let mut is_final = !can_retry(gateway, mail, attempt, cause).await?;
@@ -250,10 +250,10 @@ async fn handle_smtp_rejection(
         // This kind of report does not claim that an earlier invitation has failed.
         _ => DeliveryReport::ReminderFailed(reason),
     };
-    let (id, dedup_key) = (mail.id.clone(), attempt.number.to_be_bytes());
+    let dedup_key = attempt.number.to_be_bytes();
     let task = match uncertainty {
-        Some(_) => Task::Reinvite { mail: id, attempt: next_attempt },
-        None => Task::Retry { mail: id, attempt: next_attempt },
+        Some(_) => MailAction::Reinvite { attempt: next_attempt }.on(&mail.id),
+        None => MailAction::Retry { attempt: next_attempt }.on(&mail.id),
     };
     let follow_up = (!is_final).then_some((task, retry_at));
     Ok(store.store_report(&mail.id, NewReport { follow_up, ..NewReport::new(report, &dedup_key) }).await?)
@@ -386,7 +386,7 @@ async fn submit(
         return Box::pin(mailing::hold_invitation(gateway, mail)).await.map(Submission::Withheld);
     }
     let is_first_attempt = matches!(purpose, Purpose::Invitation(Attempt { number: 0, .. }));
-    let return_path_id = if is_first_attempt { mail.id.clone() } else { random_id() };
+    let return_path_id = if is_first_attempt { mail.id.to_string() } else { random_id() };
     let now = fairpost::now();
     let submitted_at = (purpose != Purpose::Reminder).then_some(now);
     let Some(envelope_id) =

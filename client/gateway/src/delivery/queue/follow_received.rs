@@ -11,10 +11,10 @@ use crate::delivery::evidence::{self, inbound};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::received;
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{Mail, ReceivedMail, ReceivedStage, TaskOutcome};
+use crate::model::{Exchange, Mail, ReceivedMail, ReceivedStage, TaskOutcome};
 use crate::storage::store::mail_files::MailFiles;
 
-pub(super) async fn follow(gateway: &Gateway, exchange: &str) -> anyhow::Result<TaskOutcome> {
+pub(super) async fn follow(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<TaskOutcome> {
     let store = &gateway.store;
     let sent_mail = store.mail_by_exchange(exchange).await?;
     if let Some(mail) = &sent_mail
@@ -69,7 +69,7 @@ async fn poll_inbound(gateway: &Gateway, entry: &ReceivedMail) -> anyhow::Result
     let certificate = Box::pin(inbound::certificate_without_content(gateway, &files, &entry.language));
     if let Err(error) = evidence::with_seal_timeout(gateway, certificate).await {
         tracing::warn!(
-            exchange = entry.exchange,
+            exchange = entry.exchange.as_str(),
             "cannot create a recipient's delivery certificate yet: {error:#}"
         );
     }
@@ -114,7 +114,7 @@ async fn fetch_proof(gateway: &Gateway, entry: &ReceivedMail, files: &MailFiles)
         Err(error) if cluster.is_undecidable(&error, &header).await => Ok(Poll::Undecidable),
         Err(error) if error.is_retryable() => Err(error.into()),
         Err(error) => {
-            tracing::warn!(exchange = entry.exchange, %error, "the cluster does not tell a received mail's outcome");
+            tracing::warn!(exchange = entry.exchange.as_str(), %error, "the cluster does not tell a received mail's outcome");
             Ok(Poll::Unanswerable)
         }
     }

@@ -164,7 +164,11 @@ async fn send(
     match gateway.relay.send_for_customer(&mail.sender, Some(&from), &to, rendered).await {
         Ok(_) => Ok(Ok(())),
         Err(smtp::Error::Permanent(reason)) => {
-            tracing::warn!(mail = mail.id, reason, "Postfix refused a copy or a notice of withdrawal");
+            tracing::warn!(
+                mail = mail.id.as_str(),
+                reason,
+                "Postfix refused a copy or a notice of withdrawal"
+            );
             Ok(Err(reason))
         }
         Err(error) => Err(error.into()),

@@ -105,7 +105,7 @@ async fn notify(
         match error.downcast_ref() {
             Some(smtp::Error::Permanent(reason)) if Cause::of(reason) != Cause::Provider => {
                 tracing::warn!(
-                    exchange = orphan.exchange,
+                    exchange = orphan.exchange.as_str(),
                     reason,
                     "the relay refused the notice of a lost mail"
                 );

@@ -58,7 +58,9 @@ use crate::common::metrics;
 use crate::delivery::clock::ClockWatch;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{erasure, mailing};
-use crate::model::{Attempt, EventTopic, Mail, Task, TaskOutcome};
+use crate::model::{
+    Attempt, EventTopic, ExchangeAction, Mail, MailAction, MailingAction, Task, TaskKind, TaskOutcome, domain,
+};
 use crate::storage::store::task_order::Capacity;
 use crate::storage::store::tasks::{LEASE, LeasedTask};
 
@@ -103,7 +105,7 @@ impl RunningTasks {
             };
         }
         let bulk_mails =
-            allowance.saturating_sub(self.0.keys().filter(|task| sends_mail(task)).count() as u32);
+            allowance.saturating_sub(self.0.keys().filter(|task| task.kind().sends_mail()).count() as u32);
         Capacity { bulk_mails, ..free_workers.min(LEASE_BATCH_SIZE).into() }
     }
 
@@ -185,7 +187,7 @@ pub(crate) async fn run_tasks_within(gateway: &Arc<Gateway>, horizon: Span) {
         let mut round = gateway.store.take_tasks(fairpost::now().plus(horizon), 1000).await.unwrap();
         round.sort_by_key(|leased| leased.task.name());
         for leased in &round {
-            let mail = gateway.store.mail(leased.task.mail()).await.unwrap();
+            let mail = gateway.store.mails_by_id(leased.task.mail().as_slice()).await.unwrap().pop();
             Box::pin(run_task(Arc::clone(gateway), leased.clone(), mail)).await;
         }
         let tasks: Vec<_> = round.into_iter().map(|leased| leased.task).collect();
@@ -203,10 +205,10 @@ async fn lease_with_mails(
     let capacity = capacity.into();
     let leasing = async {
         let leased = Box::pin(lease(gateway, capacity)).await?;
-        let ids: Vec<&str> = leased.iter().map(|leased| leased.task.mail()).collect();
+        let ids: Vec<_> = leased.iter().filter_map(|leased| leased.task.mail()).collect();
         let mails = gateway.store.mails_by_id(&ids).await?;
         let with_mail = |leased: LeasedTask| {
-            let mail = mails.iter().find(|mail| mail.id == leased.task.mail()).cloned();
+            let mail = mails.iter().find(|mail| Some(&mail.id) == leased.task.mail()).cloned();
             (leased, mail)
         };
         anyhow::Ok(leased.iter().cloned().map(with_mail).collect())
@@ -227,7 +229,7 @@ async fn lease(gateway: &Gateway, capacity: Capacity) -> anyhow::Result<Vec<Leas
     let (store, throttled_customers) = (&gateway.store, gateway.relay.rate_limiter().throttled_customers());
     let mut leased = store.lease_except_throttled(fairpost::now(), capacity, &throttled_customers).await?;
     for customer in throttled_customers {
-        let mail_count = leased.iter().filter(|leased| sends_mail(&leased.task)).count();
+        let mail_count = leased.iter().filter(|leased| leased.task.kind().sends_mail()).count();
         let has_capacity = mail_count < capacity.bulk_mails as usize
             && leased.len() < (capacity.total + MIN_FREE_WORKERS) as usize;
         if has_capacity && gateway.relay.rate_limiter().try_acquire_send_slot(&customer, Instant::now()) {
@@ -237,17 +239,15 @@ async fn lease(gateway: &Gateway, capacity: Capacity) -> anyhow::Result<Vec<Leas
     Ok(leased)
 }
 
-fn sends_mail(task: &Task) -> bool {
-    matches!(task.kind(), "deliver" | "remind" | "notify") && !matches!(task, Task::Reissue { .. })
-}
-
 /// Runs a task once, and stores its outcome or schedules its retry.
 async fn run_task(gateway: Arc<Gateway>, leased: LeasedTask, mail: Option<Mail>) {
     let (started_at, task) = (Instant::now(), &leased.task);
     // The backoff must not skip the times at which an unsent invitation is reported, or given up.
     let deadlines = mail
         .as_ref()
-        .filter(|_| task.kind() == "deliver")
+        .filter(|_| {
+            matches!(task.kind(), TaskKind::Deliver | TaskKind::Retry | TaskKind::Reinvite | TaskKind::Resend)
+        })
         .map(|mail| [mail.created.plus(deliver::DELAY_WARNING_TIME), mail.expires]);
     let result = tokio::select! {
         result = timeout(TASK_TIMEOUT, Box::pin(perform(&gateway, task, mail))) => {
@@ -255,7 +255,7 @@ async fn run_task(gateway: Arc<Gateway>, leased: LeasedTask, mail: Option<Mail>)
         }
         never = keep_renewing_lease(&gateway, &leased) => match never {},
     };
-    metrics::task_done(task.kind(), started_at.elapsed(), result.is_ok());
+    metrics::task_done(task.label(), started_at.elapsed(), result.is_ok());
     let write_result = match &result {
         Ok(TaskOutcome::Again(at)) => gateway.store.put_back(&leased, *at, false).await,
         Ok(outcome) => gateway.store.complete(task, outcome).await,
@@ -266,14 +266,14 @@ async fn run_task(gateway: Arc<Gateway>, leased: LeasedTask, mail: Option<Mail>)
                 .flatten()
                 .filter(|deadline| now < *deadline)
                 .fold(next_retry_at(now, leased.tries), Ord::min);
-            tracing::warn!(mail = task.mail(), task = task.kind(), tries = leased.tries, again = %retry_at,
+            tracing::warn!(mail = task.subject(), task = task.label(), tries = leased.tries, again = %retry_at,
                 "a queued task failed: {error:#}");
             gateway.store.put_back(&leased, retry_at, true).await
         }
     };
     if let Err(error) = write_result {
         // The task runs again when its lease has expired.
-        tracing::error!(mail = task.mail(), task = task.kind(), %error, "cannot store the result of a task");
+        tracing::error!(mail = task.subject(), task = task.label(), %error, "cannot store the result of a task");
     }
 }
 
@@ -282,77 +282,69 @@ async fn keep_renewing_lease(gateway: &Gateway, leased: &LeasedTask) -> Infallib
     loop {
         sleep(Duration::from_millis(LEASE.millis()) / 3).await;
         if let Err(error) = gateway.store.renew(leased, fairpost::now()).await {
-            tracing::warn!(mail = leased.task.mail(), %error, "cannot renew a task's lease: another gateway may run it as well");
+            tracing::warn!(mail = leased.task.subject(), %error, "cannot renew a task's lease: another gateway may run it as well");
         }
     }
 }
 
-/// Dispatches a task to its handler. A summary's `watcher` is the id of its task.
+/// Dispatches a task to its handler. `mail` is the subject of a task about a mail, unless that has been removed.
 async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::Result<TaskOutcome> {
-    let mail = match (task, mail) {
-        (Task::NotifyAcceptance { exchange }, _) => {
-            return Box::pin(answer_notices::notify_of_acceptance(gateway, exchange)).await;
+    let now = fairpost::now();
+    match (task, mail) {
+        (Task::Mail(..), None) => Ok(TaskOutcome::Done),
+        // The mailboxes of an inactive domain may be its next owner's.
+        (Task::Mail(..), Some(mail))
+            if task.kind().is_for_sender() && gateway.config.inactive_customers.has(domain(&mail.sender)) =>
+        {
+            Ok(TaskOutcome::Again(now.plus(INACTIVE_DOMAIN_POLL_INTERVAL)))
         }
-        (Task::NotifyUnfinished { exchange }, _) => {
-            return Box::pin(answer_notices::notify_of_unfinished_answer(gateway, exchange)).await;
-        }
-        (Task::Receive { exchange }, _) => return Box::pin(follow_received::follow(gateway, exchange)).await,
-        (Task::CallReceived { exchange, topic }, _) => {
-            return Box::pin(gateway.webhooks.deliver_received_event(exchange, *topic, fairpost::now()))
-                .await;
-        }
-        (Task::Erase { exchange }, _) => {
-            return Box::pin(erasure::complete(gateway, exchange)).await.map(|()| TaskOutcome::Done);
-        }
-        (Task::SendRow { mailing: id, start, number }, _) => {
-            return Box::pin(mailing::send_row(gateway, id, *start, *number, MAX_JOBS)).await;
-        }
-        (Task::Summarize { mailing: id, watcher }, _) => {
-            return Box::pin(mailing::summarize(gateway, id, *watcher, fairpost::now())).await;
-        }
-        (_, None) => return Ok(TaskOutcome::Done),
-        (_, Some(mail)) => mail,
-    };
-    // These can contain the letter, and the mailboxes of an inactive domain may be its next owner's.
-    let is_for_sender = matches!(
-        task,
-        Task::Notify { .. }
-            | Task::NotifyCertificate { .. }
-            | Task::NotifyPosted { .. }
-            | Task::NotifyCopy { .. }
-            | Task::Report { .. }
-    );
-    if is_for_sender && gateway.config.inactive_customers.has(crate::model::domain(&mail.sender)) {
-        return Ok(TaskOutcome::Again(fairpost::now().plus(INACTIVE_DOMAIN_POLL_INTERVAL)));
-    }
-    match task {
-        Task::NotifyAcceptance { .. }
-        | Task::NotifyUnfinished { .. }
-        | Task::Receive { .. }
-        | Task::CallReceived { .. }
-        | Task::Erase { .. }
-        | Task::SendRow { .. }
-        | Task::Summarize { .. } => Ok(TaskOutcome::Done),
-        Task::Reissue { .. } => Box::pin(notify::reissue(gateway, mail)).await,
-        Task::Deliver { .. } => deliver::deliver(gateway, mail, Attempt::default()).await,
-        Task::Retry { attempt, .. } | Task::Reinvite { attempt, .. } => {
-            deliver::deliver(gateway, mail, *attempt).await
-        }
-        Task::Resend { .. } => deliver::resend(gateway, mail).await,
-        Task::CallReport { report, .. } => {
-            gateway.webhooks.deliver_event(&mail, EventTopic::Report(report.clone()), fairpost::now()).await
-        }
-        Task::Post { .. } => proof_of_posting::fetch(gateway, mail).await,
-        Task::Remind { number, .. } => remind::remind(gateway, mail, *number).await,
-        Task::NotifyCertificate { .. } => Box::pin(notify::send_late_certificate(gateway, mail)).await,
-        Task::NotifyPosted { .. } => notify::send_late_posting_certificate(gateway, mail).await,
-        Task::NotifyCopy { number, .. } => Box::pin(inform::send_outcome_copy(gateway, mail, *number)).await,
-        Task::NotifyWithdrawal { .. } => Box::pin(inform::notify_of_withdrawal(gateway, mail)).await,
-        Task::Follow { .. } => Box::pin(poll_mail_outcome::poll(gateway, mail)).await,
-        Task::Withdraw { .. } => Box::pin(withdraw::withdraw(gateway, mail)).await,
-        Task::Notify { stage, .. } => Box::pin(notify::send_stage(gateway, mail, *stage)).await,
-        Task::Report { report, .. } => Box::pin(notify::send_report(gateway, mail, report)).await,
-        Task::Call { stage, .. } => gateway.webhooks.deliver_event(&mail, *stage, fairpost::now()).await,
+        (Task::Mail(_, action), Some(mail)) => match action {
+            MailAction::Deliver => deliver::deliver(gateway, mail, Attempt::default()).await,
+            MailAction::Retry { attempt } | MailAction::Reinvite { attempt } => {
+                deliver::deliver(gateway, mail, *attempt).await
+            }
+            MailAction::Resend => deliver::resend(gateway, mail).await,
+            MailAction::Remind { number } => remind::remind(gateway, mail, *number).await,
+            MailAction::Post => proof_of_posting::fetch(gateway, mail).await,
+            MailAction::Follow => Box::pin(poll_mail_outcome::poll(gateway, mail)).await,
+            MailAction::Withdraw => Box::pin(withdraw::withdraw(gateway, mail)).await,
+            MailAction::Notify { stage } => Box::pin(notify::send_stage(gateway, mail, *stage)).await,
+            MailAction::NotifyPosted => notify::send_late_posting_certificate(gateway, mail).await,
+            MailAction::NotifyCertificate => Box::pin(notify::send_late_certificate(gateway, mail)).await,
+            MailAction::NotifyWithdrawal => Box::pin(inform::notify_of_withdrawal(gateway, mail)).await,
+            MailAction::NotifyCopy { number } => {
+                Box::pin(inform::send_outcome_copy(gateway, mail, *number)).await
+            }
+            MailAction::Report { report } => Box::pin(notify::send_report(gateway, mail, report)).await,
+            MailAction::Reissue { .. } => Box::pin(notify::reissue(gateway, mail)).await,
+            MailAction::Call { stage } => gateway.webhooks.deliver_event(&mail, *stage, now).await,
+            MailAction::CallReport { report } => {
+                gateway.webhooks.deliver_event(&mail, EventTopic::Report(report.clone()), now).await
+            }
+        },
+        (Task::Exchange(exchange, action), _) => match action {
+            ExchangeAction::NotifyAcceptance => {
+                Box::pin(answer_notices::notify_of_acceptance(gateway, exchange)).await
+            }
+            ExchangeAction::NotifyUnfinished => {
+                Box::pin(answer_notices::notify_of_unfinished_answer(gateway, exchange)).await
+            }
+            ExchangeAction::Receive => Box::pin(follow_received::follow(gateway, exchange)).await,
+            ExchangeAction::CallReceived { topic } => {
+                Box::pin(gateway.webhooks.deliver_received_event(exchange, *topic, now)).await
+            }
+            ExchangeAction::Erase => {
+                Box::pin(erasure::complete(gateway, exchange)).await.map(|()| TaskOutcome::Done)
+            }
+        },
+        (Task::Mailing(id, action), _) => match *action {
+            MailingAction::SendRow { start, number } => {
+                Box::pin(mailing::send_row(gateway, id, start, number, MAX_JOBS)).await
+            }
+            MailingAction::Summarize { watcher } => {
+                Box::pin(mailing::summarize(gateway, id, watcher, now)).await
+            }
+        },
     }
 }
 

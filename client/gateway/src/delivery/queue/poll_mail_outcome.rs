@@ -11,7 +11,9 @@ use crate::delivery::evidence;
 pub(super) use crate::delivery::evidence::MailOutcomeQuery;
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{DeliveryReport, Mail, Obstacle, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{
+    DeliveryReport, Exchange, Mail, MailAction, Obstacle, Stage, TaskOutcome, TimelineEventKind,
+};
 use crate::storage::store::delivery_reports::NewReport;
 use crate::storage::store::polls::PollState;
 
@@ -103,7 +105,10 @@ pub(super) async fn is_decided_or_undecidable(gateway: &Gateway, mail: &Mail) ->
 }
 
 /// When the recipient last answered on his page. A verdict is most likely soon afterwards.
-pub(super) async fn last_answer_at(gateway: &Gateway, exchange: &str) -> anyhow::Result<Option<Timestamp>> {
+pub(super) async fn last_answer_at(
+    gateway: &Gateway,
+    exchange: &Exchange,
+) -> anyhow::Result<Option<Timestamp>> {
     let timeline = gateway.store.timeline_without_outages(exchange).await?;
     Ok(timeline.iter().rfind(|entry| entry.step == TimelineEventKind::Authenticated).map(|entry| entry.at))
 }
@@ -129,11 +134,11 @@ impl MailOutcomeQuery<'_> {
         // Reload the mail: it may have bounced, or got its proof of posting, since this task began.
         let current_mail = gateway.store.mail(&mail.id).await?.unwrap_or_else(|| mail.clone());
         if current_mail.posted.is_none()
-            && gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?
+            && gateway.store.has_task(&MailAction::Post.on(&mail.id)).await?
             && let Err(error) = evidence::fetch_posting_proof(gateway, mail, cluster, identity, header).await
         {
             tracing::warn!(
-                mail = mail.id,
+                mail = mail.id.as_str(),
                 "cannot get the proof of posting, so the delivery certificate (PDF) will lack \
                  it: {error:#}"
             );
@@ -158,7 +163,7 @@ impl MailOutcomeQuery<'_> {
         .await
         {
             tracing::warn!(
-                mail = mail.id,
+                mail = mail.id.as_str(),
                 "cannot create the delivery certificate (PDF) yet, will retry: {error:#}"
             );
         }

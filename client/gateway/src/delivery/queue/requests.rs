@@ -3,7 +3,7 @@
 use fairpost::{Span, Timestamp};
 use fairpost_common::text::sanitized_line;
 
-use crate::model::{MAX_REMINDERS, Mail, Task, TimelineEventKind};
+use crate::model::{MAX_REMINDERS, Mail, MailAction, TimelineEventKind};
 use crate::storage::store::{Result, Store};
 
 /// The minimum time between the last reminder and one on request.
@@ -38,10 +38,7 @@ pub(crate) async fn remind(store: &Store, mail: &Mail, now: Timestamp) -> Result
     }
     // Until this reminder is sent, further requests get the same number, and so the same task.
     store
-        .add_task_at(
-            Task::Remind { mail: mail.id.clone(), number: MAX_REMINDERS + sent_reminders.len() },
-            now,
-        )
+        .add_task_at(MailAction::Remind { number: MAX_REMINDERS + sent_reminders.len() }.on(&mail.id), now)
         .await?;
     Ok(Reminder::Queued)
 }
@@ -52,5 +49,5 @@ pub(crate) async fn withdraw(store: &Store, mail: &Mail, notice: Option<&str>) -
     if let Some(reason) = notice {
         store.set_withdrawal_notice(&mail.id, &sanitized_line(reason, MAX_REASON_CHARS)).await?;
     }
-    store.make_due_now(&Task::Withdraw { mail: mail.id.clone() }).await
+    store.make_due_now(&MailAction::Withdraw.on(&mail.id)).await
 }

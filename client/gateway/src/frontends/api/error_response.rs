@@ -10,6 +10,8 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::model::MailId;
+
 /// The media type of a [`Problem`].
 pub(super) const MEDIA_TYPE: &str = "application/problem+json";
 
@@ -242,12 +244,13 @@ impl Problem {
     }
 
     /// Names the mails that were sent, if there are any and it names none yet.
-    pub(super) fn with_sent_mails(self, ids: Vec<String>) -> Self {
+    pub(super) fn with_sent_mails(self, ids: Vec<MailId>) -> Self {
         if ids.is_empty() || self.mails.is_some() {
             return self;
         }
+        let ids: Box<[_]> = ids.iter().map(MailId::to_string).collect();
         let detail = format!("{} Already sent: {}.", self.detail, ids.join(", "));
-        Self { detail, mails: Some(ids.into()), ..self }
+        Self { detail, mails: Some(ids), ..self }
     }
 
     /// Sets `Retry-After`.

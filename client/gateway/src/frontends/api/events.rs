@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::error_response::{Code, Problem};
 use super::paging::PageRequest;
 use super::{SharedApi, parse_query, webhooks};
-use crate::model::{ApiKey, Event, EventTopic, Task};
+use crate::model::{ApiKey, Event, EventTopic, MailAction, MailId};
 use crate::storage::store::paginated_queries::EventRecord;
 
 /// A list of events.
@@ -28,7 +28,7 @@ pub(super) struct EventList {
 struct Filter {
     #[serde(rename = "type")]
     kind: Option<String>,
-    mail: Option<String>,
+    mail: Option<MailId>,
     limit: Option<u32>,
     cursor: Option<String>,
     after: Option<String>,
@@ -74,17 +74,18 @@ pub(super) async fn list(
                     )
                 },
             )?;
-        let numbered_records = store.events_after(&key.owner, topic, filter.mail, after, page.limit).await?;
+        let numbered_records =
+            store.events_after(&key.owner, topic, filter.mail.as_ref(), after, page.limit).await?;
         let next = numbered_records.last().map_or(after, |(number, _)| *number);
         (numbered_records.into_iter().map(|(_, record)| record).collect::<Vec<_>>(), Some(next.to_string()))
     } else {
-        let mut records =
-            store.events_of(&key.owner, topic, filter.mail, page.after.clone(), page.fetch_limit()).await?;
+        let mut records = store
+            .events_of(&key.owner, topic, filter.mail.as_ref(), page.after.clone(), page.fetch_limit())
+            .await?;
         let next = page.truncate_to_page(&mut records, EventRecord::cursor);
         (records, next)
     };
-    let mails =
-        store.mails_by_id(&records.iter().map(|record| record.mail.as_str()).collect::<Vec<_>>()).await?;
+    let mails = store.mails_by_id(&records.iter().map(|record| &record.mail).collect::<Vec<_>>()).await?;
     let mut events = Vec::new();
     for record in &records {
         if let Some(mail) = mails.iter().find(|mail| mail.id == record.mail) {
@@ -126,15 +127,15 @@ pub(super) async fn resend(
     let topic = EventTopic::from_name(topic_name).ok_or_else(not_found)?;
     let record = gateway
         .store
-        .events_of(&key.owner, Some(topic_name), Some(mail.to_owned()), None, 1)
+        .events_of(&key.owner, Some(topic_name), Some(&MailId::new(mail)), None, 1)
         .await?
         .pop()
         .ok_or_else(not_found)?;
-    let mail = gateway.store.mail(mail).await?.ok_or_else(not_found)?;
+    let mail = gateway.store.mail(&record.mail).await?.ok_or_else(not_found)?;
     let payload = gateway.store.event(&mail, &topic, record.created).await?.ok_or_else(not_found)?;
     let task = match record.topic {
-        EventTopic::Stage(stage) => Task::Call { mail: mail.id.clone(), stage },
-        EventTopic::Report(report) => Task::CallReport { mail: mail.id.clone(), report },
+        EventTopic::Stage(stage) => MailAction::Call { stage }.on(&mail.id),
+        EventTopic::Report(report) => MailAction::CallReport { report }.on(&mail.id),
     };
     let endpoints = &gateway.webhooks.endpoints;
     // `task` calls the webhooks. If it is still queued, create the deliveries to all endpoints now. Otherwise it would
@@ -142,7 +143,7 @@ pub(super) async fn resend(
     if gateway.store.has_task(&task).await? {
         endpoints.get_or_create_deliveries(&event, &topic.kind(), &mail.sender, record.created).await?;
     }
-    endpoints.schedule(&event, &id, record.created).await?;
+    endpoints.schedule(&event, &endpoint, record.created).await?;
     // Queues the task if necessary, and makes it due at once.
     gateway.store.make_due_now(&task).await?;
     Ok((StatusCode::ACCEPTED, Json(payload)))

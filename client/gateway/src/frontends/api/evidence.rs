@@ -11,7 +11,7 @@ use super::mails::find_owned_mail;
 use crate::delivery::evidence;
 use crate::frontends::http_transfer;
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{ApiKey, Mail, Task};
+use crate::model::{ApiKey, Mail, MailAction, MailId};
 use crate::storage::files::SpooledBuffer;
 
 const PDF: &str = "application/pdf";
@@ -29,7 +29,7 @@ const CBOR: &str = "application/cbor";
 pub(super) async fn certificate(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
@@ -51,7 +51,7 @@ pub(super) async fn certificate(
 pub(super) async fn certificate_without_content(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
@@ -70,7 +70,7 @@ pub(super) async fn certificate_without_content(
 pub(super) async fn proof(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
@@ -96,7 +96,7 @@ pub(super) async fn proof(
 pub(super) async fn sealed(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
@@ -120,7 +120,7 @@ pub(super) async fn sealed(
 pub(super) async fn posting(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
@@ -137,7 +137,7 @@ pub(super) async fn posting(
 pub(super) async fn posting_certificate(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
@@ -161,7 +161,7 @@ pub(super) async fn posting_certificate(
 pub(super) async fn opening(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
@@ -184,7 +184,7 @@ fn without_unversioned_range(headers: HeaderMap) -> HeaderMap {
 /// The stored proof of posting. `Task::Post` is the task that fetches it from the cluster.
 async fn proof_of_posting(api: &SharedApi, mail: &Mail) -> Result<Vec<u8>, Problem> {
     let store = &api.gateway.store;
-    let is_pending = store.has_task(&Task::Post { mail: mail.id.clone() }).await?;
+    let is_pending = store.has_task(&MailAction::Post.on(&mail.id)).await?;
     store.posting_proof(&mail.exchange).await?.ok_or_else(|| match is_pending {
         true => Problem::new(Code::NotReady, "The cluster has not confirmed the posting yet.").retry_after(5),
         false => Problem::new(Code::NotFound, "This mail has no proof of posting, and will get none."),

@@ -36,7 +36,7 @@ use super::MAX_BATCH_RECIPIENTS;
 use super::error_response::{Code, Problem};
 use super::request_digest::RequestDigest;
 use crate::delivery::gateway::Gateway;
-use crate::model::{AddressOrDomain, ApiKey, KeyPurpose, Mail};
+use crate::model::{AddressOrDomain, ApiKey, KeyPurpose, Mail, MailId};
 use crate::storage::store::idempotent_requests::{StoredRequest, StoredResponse};
 
 /// A gateway that has not renewed a request's lease for this long is presumed dead.
@@ -164,7 +164,7 @@ pub(super) async fn run_idempotently(
     let (result, lease_end) = tokio::join!(working, renewing);
     if let Err(problem) = record_result(gateway, &stored_key, lease_end, &result).await {
         let sent_ids = result.map_or_else(
-            |refusal| refusal.mails.unwrap_or_default().into(),
+            |refusal| refusal.mails.unwrap_or_default().into_iter().map(MailId::new).collect(),
             |response| response.stored.mail_ids(),
         );
         return Err(problem.with_sent_mails(sent_ids));
@@ -190,7 +190,7 @@ const fn first_attempt(seed_and_time: StoredRandomSeedAndTime) -> Attempt {
     Attempt { seed_and_time, is_retry: false, earlier_mails: Vec::new() }
 }
 
-pub(super) fn ids_of(mails: &[Mail]) -> Vec<String> {
+pub(super) fn ids_of(mails: &[Mail]) -> Vec<MailId> {
     mails.iter().map(|mail| mail.id.clone()).collect()
 }
 
@@ -214,7 +214,7 @@ async fn sent_ids(
     owner: &AddressOrDomain,
     stored_key: &str,
     stored: &StoredRequest,
-) -> Result<Vec<String>, Problem> {
+) -> Result<Vec<MailId>, Problem> {
     Ok(match &stored.response {
         Some(response) => response.mail_ids(),
         None => ids_of(&find_mails(gateway, owner, derive_seed_and_time(stored_key, stored.created)).await?),

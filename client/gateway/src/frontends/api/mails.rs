@@ -11,7 +11,7 @@ use super::error_response::{Code, Problem};
 use super::paging::PageRequest;
 use super::{SharedApi, parse_query};
 use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, MAX_TOTAL_REMINDERS, Reminder};
-use crate::model::{ApiKey, Mail, MailObject, Stage, parse_time};
+use crate::model::{ApiKey, Mail, MailId, MailObject, Stage, parse_time};
 use crate::storage::store::millis;
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::storage::store::staff_actions::StaffAction;
@@ -96,7 +96,7 @@ pub(super) async fn list(
     let page = PageRequest::parse(query.limit, query.cursor)?;
     let mut mails =
         api.gateway.store.mails_of(&key.owner, &filter, page.after.clone(), page.fetch_limit()).await?;
-    let next = page.truncate_to_page(&mut mails, |mail| (millis(mail.created), mail.id.clone()));
+    let next = page.truncate_to_page(&mut mails, |mail| (millis(mail.created), mail.id.to_string()));
     Ok(Json(MailList { mails: mails.iter().map(MailObject::new).collect(), next }))
 }
 
@@ -107,14 +107,14 @@ pub(super) async fn list(
 pub(super) async fn show(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
 ) -> Result<Json<MailObject>, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
     Ok(Json(MailObject::detailed(&mail, &api.gateway.store.timeline(&mail.exchange).await?)))
 }
 
 /// The mail with this id, if it is in the key's scope. The error does not reveal whether it exists.
-pub(super) async fn find_owned_mail(api: &SharedApi, key: &ApiKey, id: &str) -> Result<Mail, Problem> {
+pub(super) async fn find_owned_mail(api: &SharedApi, key: &ApiKey, id: &MailId) -> Result<Mail, Problem> {
     let mail = api
         .gateway
         .store
@@ -139,7 +139,7 @@ pub(super) async fn find_owned_mail(api: &SharedApi, key: &ApiKey, id: &str) -> 
 pub(super) async fn withdraw(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
     body: Body,
 ) -> Result<(StatusCode, Json<MailObject>), Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
@@ -187,7 +187,7 @@ async fn withdrawal_notice(body: Body) -> Result<Option<String>, Problem> {
 pub(super) async fn remind(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<MailId>,
 ) -> Result<(StatusCode, Json<MailObject>), Problem> {
     let (mail, now) = (find_owned_mail(&api, &key, &id).await?, fairpost::now());
     if !api.gateway.config.is_customer(&mail.sender) {

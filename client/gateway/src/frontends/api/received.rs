@@ -26,7 +26,7 @@ use crate::delivery::answer::sign_receipt_or_refusal::{AcceptOrDeclineResult, Cr
 use crate::delivery::answer::{self, MailState, RecipientAgent, documents};
 use crate::frontends::http_transfer::download;
 use crate::model::custody::{MailFile, MailRows, Reader};
-use crate::model::{ApiKey, PROGRAM_LOGIN, ReceivedMail, ReceivedObject, ReceivedStage};
+use crate::model::{ApiKey, Exchange, PROGRAM_LOGIN, ReceivedMail, ReceivedObject, ReceivedStage};
 use crate::storage::store::mail_files::MailFiles;
 
 const RETRY_SECONDS: u64 = 5;
@@ -80,7 +80,7 @@ pub(super) async fn list(
 pub(super) async fn show(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<Exchange>,
 ) -> Result<Json<ReceivedObject>, Problem> {
     Ok(Json(ReceivedObject::new(&find_received_mail(&api, &key, &id).await?.0)))
 }
@@ -89,7 +89,7 @@ pub(super) async fn show(
 async fn find_received_mail(
     api: &SharedApi,
     key: &ApiKey,
-    id: &str,
+    id: &Exchange,
 ) -> Result<(ReceivedMail, MailFiles), Problem> {
     let store = &api.gateway.store;
     let (mail, files) = (store.received(id).await?, store.mail_files(id, Reader::ReceivingKey).await?);
@@ -116,7 +116,7 @@ async fn find_received_mail(
 pub(super) async fn accept(
     state: State<SharedApi>,
     key: Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<Exchange>,
 ) -> Result<Json<ReceivedObject>, Problem> {
     Box::pin(expect_verdict(&state, &key, &id, RecipientRequest::Accept, Verdict::Released)).await
 }
@@ -131,7 +131,7 @@ pub(super) async fn accept(
 pub(super) async fn decline(
     state: State<SharedApi>,
     key: Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<Exchange>,
 ) -> Result<Json<ReceivedObject>, Problem> {
     Box::pin(expect_verdict(&state, &key, &id, RecipientRequest::Decline, Verdict::Refused)).await
 }
@@ -140,7 +140,7 @@ pub(super) async fn decline(
 async fn expect_verdict(
     api: &SharedApi,
     key: &ApiKey,
-    id: &str,
+    id: &Exchange,
     request: RecipientRequest,
     expected: Verdict,
 ) -> Result<Json<ReceivedObject>, Problem> {
@@ -227,7 +227,7 @@ fn needs_recipient(mail: &ReceivedMail) -> Problem {
 pub(super) async fn letter(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<Exchange>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let ((mail, files), store) = (find_received_mail(&api, &key, &id).await?, &api.gateway.store);
@@ -264,7 +264,7 @@ pub(super) async fn letter(
 pub(super) async fn certificate(
     State(api): State<SharedApi>,
     Extension(key): Extension<ApiKey>,
-    Path(id): Path<String>,
+    Path(id): Path<Exchange>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let (mail, files) = find_received_mail(&api, &key, &id).await?;

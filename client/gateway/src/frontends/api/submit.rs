@@ -244,7 +244,11 @@ pub(super) fn rejection_problem(rejection: SubmissionRejection) -> Problem {
     }
     if let SubmissionRejection::Repeated { mail, field } = &rejection {
         let problem = Problem::new(Code::MailRefused, format!("{rejection}."));
-        return Problem { field: Some((*field).to_owned()), mails: Some([mail.clone()].into()), ..problem };
+        return Problem {
+            field: Some((*field).to_owned()),
+            mails: Some([mail.to_string()].into()),
+            ..problem
+        };
     }
     if let SubmissionRejection::TooLarge { limit, .. } = rejection {
         return upload::too_large(limit);

@@ -19,7 +19,7 @@ use crate::delivery::certify_mail::mail_header::{self, MailHeader};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
 use crate::delivery::received;
-use crate::model::MailOptions;
+use crate::model::{Exchange, MailOptions};
 use crate::services::smtp::{self, OutgoingMail, SEALED_MARKER_FIELD};
 use crate::storage::files::SpooledBuffer;
 
@@ -91,7 +91,7 @@ async fn with_pickup_link(
     // This gateway's own invitation has its link already. Only a restore can have lost another provider's mail since.
     if outer_header.is_own_invitation
         && (gateway.config.is_customer(&terms.sender.address)
-            || gateway.store.delivery_by_exchange(&terms.exchange().to_string()).await?.is_some())
+            || gateway.store.delivery_by_exchange(&Exchange::from(terms.exchange())).await?.is_some())
     {
         return Ok(mail);
     }
@@ -106,7 +106,7 @@ async fn with_pickup_link(
             customer as ordinary mail, without a link to the pickup page");
         return Ok(mail);
     }
-    let exchange = terms.exchange().to_string();
+    let exchange = Exchange::from(terms.exchange());
     if outer_header.is_answered_at_sender {
         received::note_inbound(gateway, &cluster.name, &sealed).await?;
         return Ok(mail);

@@ -3,13 +3,14 @@ use std::path::Path;
 
 use super::*;
 use crate::common::metrics::*;
+use crate::model::TaskKind;
 use crate::testing::Provider;
 
 /// Records each metric once, so that the recorder lists it.
 fn count_everything() {
     let duration = Duration::from_millis(3);
     submission_answered(250);
-    TASK_KINDS.into_iter().for_each(|task| task_done(task, duration, true));
+    TaskKind::ALL.iter().for_each(|kind| task_done(kind.label(), duration, true));
     cluster_answered(duration);
     RecipientPageEvent::ALL.into_iter().for_each(picked_up);
     set_service_up("relay".to_owned(), true);

@@ -38,7 +38,7 @@ async fn issue_and_mail_code(context: &MailPageContext) -> anyhow::Result<Respon
     let (gateway, link, texts) =
         (&context.pickup.gateway, &context.delivery.link, &context.presentation.texts);
     let codes = OneTimeCodes::of(gateway);
-    let (status, problem) = match codes.issue(link, context.now).await? {
+    let (status, problem) = match codes.issue(link.expose_secret(), context.now).await? {
         IssueResult::Code { code, return_id } => {
             let (mail, route) = (
                 one_time_code_mail::write(context, &code)?,
@@ -70,7 +70,7 @@ async fn issue_and_mail_code(context: &MailPageContext) -> anyhow::Result<Respon
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot mail a one-time code to a recipient");
-                    codes.cancel_issue(link).await?;
+                    codes.cancel_issue(link.expose_secret()).await?;
                     gateway
                         .store
                         .add_obstacle(
@@ -201,19 +201,20 @@ async fn reject_invalid_code(
 ) -> anyhow::Result<Option<Response>> {
     let (gateway, texts) = (&context.pickup.gateway, &context.presentation.texts);
     let codes = OneTimeCodes::of(gateway);
-    let (status, problem) = match codes.check(&context.delivery.link, entered_code, context.now).await? {
-        CodeCheck::Correct => return Ok(None),
-        CodeCheck::Missing => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-missing")),
-        CodeCheck::Expired => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-old")),
-        CodeCheck::Wrong(attempts_left) => {
-            metrics::code_wrong();
-            (
-                StatusCode::UNPROCESSABLE_ENTITY,
-                texts.format("code-wrong", &[("left", &attempts_left.to_string())]),
-            )
-        }
-        CodeCheck::LockedOut(until) => context.too_many_attempts("code-closed", until),
-    };
+    let (status, problem) =
+        match codes.check(context.delivery.link.expose_secret(), entered_code, context.now).await? {
+            CodeCheck::Correct => return Ok(None),
+            CodeCheck::Missing => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-missing")),
+            CodeCheck::Expired => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-old")),
+            CodeCheck::Wrong(attempts_left) => {
+                metrics::code_wrong();
+                (
+                    StatusCode::UNPROCESSABLE_ENTITY,
+                    texts.format("code-wrong", &[("left", &attempts_left.to_string())]),
+                )
+            }
+            CodeCheck::LockedOut(until) => context.too_many_attempts("code-closed", until),
+        };
     Ok(Some(landing::render(context, status, Some(FormError::Code(problem))).await))
 }
 

@@ -37,7 +37,7 @@ async fn download_certificate(context: &MailPageContext) -> Result<Response, Rea
         .await
         .unwrap_or_else(|error| {
             tracing::warn!(
-                exchange = context.delivery.exchange,
+                exchange = context.delivery.exchange.as_str(),
                 "cannot create a recipient's delivery certificate now: {error:#}"
             );
             None

@@ -64,7 +64,9 @@ async fn content(context: &MailPageContext, problem: Option<FormError>) -> anyho
         MailState::Accepted => "look-accepted",
         MailState::PastDeadline => "look-late",
     });
-    let code = OneTimeCodes::of(&context.pickup.gateway).current(&context.delivery.link, context.now).await?;
+    let code = OneTimeCodes::of(&context.pickup.gateway)
+        .current(context.delivery.link.expose_secret(), context.now)
+        .await?;
     // The bounce's text is not shown: it might quote the code, and anybody who has the link sees this page.
     let bounce_error = code
         .as_ref()

@@ -19,7 +19,7 @@ use super::language_and_branding::LanguageAndBranding;
 use super::request_context::MailPageContext;
 use super::{Pickup, forms, layout, parts};
 use crate::frontends::pages::one_time_codes::CODE_LIFETIME;
-use crate::model::{Obstacle, SecondFactor, random_id};
+use crate::model::{Obstacle, PickupLink, SecondFactor, random_id};
 use crate::services::oidc::{Callback, LoginError, LoginSecrets, OpenIdProvider, person_name};
 
 pub(super) const CALLBACK_PATH: &str = "/oidc/callback";
@@ -63,7 +63,7 @@ pub(super) async fn login_page(
             .await?;
     }
     let problem = error.map(|error| {
-        tracing::warn!(exchange = context.delivery.exchange, "{error}");
+        tracing::warn!(exchange = context.delivery.exchange.as_str(), "{error}");
         let (status, id) = match error {
             LoginError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "factor-login-unavailable"),
             LoginError::Misconfigured(_) => (StatusCode::SERVICE_UNAVAILABLE, "factor-login-fault"),
@@ -209,7 +209,7 @@ async fn save_login(context: &MailPageContext, secret: &str, login: &Login) -> a
         .await?)
 }
 
-async fn load_login(pickup: &Pickup, secret: &str) -> anyhow::Result<Option<(String, Login)>> {
+async fn load_login(pickup: &Pickup, secret: &str) -> anyhow::Result<Option<(PickupLink, Login)>> {
     let stored = pickup.gateway.store.login(&digest(secret), fairpost::now()).await?;
     stored.map(|(link, json)| Ok((link, serde_json::from_slice(&json)?))).transpose()
 }

@@ -130,7 +130,7 @@ fn compose_mail(
         let link = TextBlock::Link {
             label: texts.get("invitation-button"),
             introduction: texts.get("invitation-page"),
-            url: format!("{}/m/{}", pickup.settings.url.trim_end_matches('/'), mail.link),
+            url: format!("{}/m/{}", pickup.settings.url.trim_end_matches('/'), mail.link.expose_secret()),
         };
         let number = TextBlock::Facts(vec![number_fact(texts, &mail.exchange)]);
         [TextBlock::Paragraph(texts.format("lost-mail-entry", &arguments)), number, link]

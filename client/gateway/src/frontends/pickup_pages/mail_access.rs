@@ -53,7 +53,7 @@ pub(super) fn or_error_page(context: &MailPageContext, result: Result<Response, 
         Err(ReadError::Mail(DecryptMailError::FileLost)) => storage_error_page(context),
         Err(ReadError::Mail(DecryptMailError::Fraud)) => {
             tracing::warn!(
-                exchange = context.delivery.exchange,
+                exchange = context.delivery.exchange.as_str(),
                 "sender fraud: the decrypted content differs from what the sender signed"
             );
             notice_page(context, StatusCode::OK, "fault-fraud", &fraud_evidence_links(context))

@@ -13,6 +13,7 @@ use axum::response::Response;
 
 use super::{Pickup, language_and_branding, layout};
 use crate::frontends::pages::browser_security::{SECURITY_HEADERS, is_cross_site};
+use crate::model::PickupLink;
 
 /// How long an answer may take to begin: longer than a client waits for a cluster.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -71,10 +72,10 @@ async fn run_with_timeout(pickup: Arc<Pickup>, request: Request, next: Next) -> 
 }
 
 /// The pickup link in a URL path, and whether the request leads to displaying the mail's content.
-fn parse_mail_path(path: &str) -> Option<(String, bool)> {
+fn parse_mail_path(path: &str) -> Option<(PickupLink, bool)> {
     let (link, page) = path.rsplit_once("/m/")?.1.split_at_checked(32)?;
     let is_link = link.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_link.then(|| (link.to_owned(), page == "/accept" || page.starts_with("/mail")))
+    is_link.then(|| (PickupLink::new(link), page == "/accept" || page.starts_with("/mail")))
 }
 
 #[cfg(test)]

@@ -9,7 +9,11 @@ use crate::model::random_id;
 /// Composes the mail, in the language of the page that requested the code.
 pub(super) fn write(context: &MailPageContext, code: &str) -> anyhow::Result<Spool> {
     let (presentation, domain) = (&context.presentation, &context.pickup.gateway.config.domain);
-    let url = format!("{}/m/{}", context.pickup.settings.url.trim_end_matches('/'), context.delivery.link);
+    let url = format!(
+        "{}/m/{}",
+        context.pickup.settings.url.trim_end_matches('/'),
+        context.delivery.link.expose_secret()
+    );
     let message = Message {
         trace_fields: Vec::new(),
         from: (

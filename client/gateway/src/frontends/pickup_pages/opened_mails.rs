@@ -15,7 +15,7 @@ use super::Pickup;
 use super::request_context::MailPageContext;
 use crate::common::i18n::LocalizedTexts;
 use crate::delivery::accepted_letter::{self, DecryptMailError};
-use crate::model::MailForPickup;
+use crate::model::{Exchange, MailForPickup};
 use crate::storage::store::mail_files::MailFiles;
 
 /// A smaller mail is decrypted for each request.
@@ -45,7 +45,7 @@ struct Entry {
 
 pub(super) struct OpenedMails {
     /// By exchange, the least recently used first.
-    entries: Mutex<LinkedHashMap<String, Entry>>,
+    entries: Mutex<LinkedHashMap<Exchange, Entry>>,
     decryption_permits: Semaphore,
 }
 
@@ -54,17 +54,17 @@ impl OpenedMails {
         Self { entries: Mutex::default(), decryption_permits: Semaphore::new(MAX_CONCURRENT_DECRYPTIONS) }
     }
 
-    fn entries(&self) -> MutexGuard<'_, LinkedHashMap<String, Entry>> {
+    fn entries(&self) -> MutexGuard<'_, LinkedHashMap<Exchange, Entry>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Removes a mail's plaintext from the cache; running downloads continue. An entry without `bytes` is still being
     /// decrypted, and stays.
-    pub(super) fn close(&self, exchange: &str) {
+    pub(super) fn close(&self, exchange: &Exchange) {
         self.entries().retain(|key, entry| key != exchange || entry.bytes.is_none());
     }
 
-    fn cache_or_discard(&self, exchange: &str, result: &OpenResult) {
+    fn cache_or_discard(&self, exchange: &Exchange, result: &OpenResult) {
         let mut entries = self.entries();
         let Some(entry) = entries.remove(exchange) else { return };
         let Some(bytes) =

@@ -276,7 +276,7 @@ async fn mail_file(context: &MailPageContext) -> Result<Response, ReadError> {
         name: &name,
         media_type: "message/rfc822",
         size: mail.len(),
-        version: &context.delivery.exchange,
+        version: context.delivery.exchange.as_str(),
     };
     Ok(download.respond(&context.headers, move |start| Ok(mail.slice(start..u64::MAX))).await?)
 }

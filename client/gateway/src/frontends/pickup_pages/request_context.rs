@@ -14,7 +14,7 @@ use super::{Pickup, layout, sessions};
 pub(super) use crate::delivery::answer::MailState;
 use crate::delivery::answer::cluster_and_smtp_calls::ReinjectionRoute;
 use crate::model::custody::Reader;
-use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor};
+use crate::model::{Mail, MailForPickup, MailOptions, PickupLink, SecondFactor};
 use crate::services::smtp::ReturnPath;
 use crate::storage::store::mail_files::MailFiles;
 
@@ -47,7 +47,7 @@ impl MailPageContext {
 
     /// The path that all pages of this mail begin with.
     pub(super) fn root_path(&self) -> String {
-        format!("{}/m/{}", self.pickup.base_path, self.delivery.link)
+        format!("{}/m/{}", self.pickup.base_path, self.delivery.link.expose_secret())
     }
 
     /// Whether the mail was accepted, and this browser may read it.
@@ -111,12 +111,12 @@ impl MailPageContext {
     /// None if the link leads to no mail.
     pub(super) async fn open(
         pickup: &Arc<Pickup>,
-        link: &str,
+        link: &PickupLink,
         uri: &Uri,
         headers: &HeaderMap,
     ) -> anyhow::Result<Option<Self>> {
         // PostgreSQL fails on a NUL in a query.
-        if !link.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+        if !link.expose_secret().bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Ok(None);
         }
         let store = &pickup.gateway.store;
@@ -158,7 +158,8 @@ impl FromRequestParts<Arc<Pickup>> for MailPageContext {
         let values = RawPathParams::from_request_parts(parts, pickup).await.ok();
         let link = values.iter().flatten().find_map(|(name, value)| (name == "link").then_some(value));
         let default_branding = || LanguageAndBranding::of(pickup, &parts.uri, &parts.headers, None, None);
-        match Self::open(pickup, link.unwrap_or_default(), &parts.uri, &parts.headers).await {
+        match Self::open(pickup, &PickupLink::new(link.unwrap_or_default()), &parts.uri, &parts.headers).await
+        {
             Ok(context) => context.ok_or_else(|| no_mail_page(&default_branding())),
             Err(error) => Err(layout::internal_error_page(&default_branding(), &error)),
         }

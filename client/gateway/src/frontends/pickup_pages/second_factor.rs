@@ -17,7 +17,7 @@ use super::request_context::{MailPageContext, MailState};
 use crate::common::metrics;
 use crate::delivery::evidence;
 use crate::frontends::pages::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
-use crate::model::{Obstacle, SecondFactor, TimelineEventKind, is_same_passphrase};
+use crate::model::{Obstacle, PickupLink, SecondFactor, TimelineEventKind, is_same_passphrase};
 use crate::services::sms::SmsFailure;
 
 /// Whether the recipient has passed the second factor.
@@ -28,8 +28,8 @@ pub(super) enum SecondFactorResult {
 }
 
 /// The key under which a link's SMS code and its wrong attempts at the factor are stored.
-pub(super) fn code_key(link: &str) -> String {
-    format!("{link}:factor")
+pub(super) fn code_key(link: &PickupLink) -> String {
+    format!("{}:factor", link.expose_secret())
 }
 
 /// Checks the mail's second factor, if it has one. The caller has already checked the code from the mailbox.
@@ -126,7 +126,7 @@ async fn send_sms(
     metrics::factor_service_called("sms", send_result.is_ok());
     if let Err(SmsFailure { is_permanent: is_refusal, may_have_been_sent: may_be_sent, reason }) = send_result
     {
-        tracing::warn!(exchange = delivery.exchange, reason, "an SMS could not be sent");
+        tracing::warn!(exchange = delivery.exchange.as_str(), reason, "an SMS could not be sent");
         gateway.store.add_obstacle(&delivery.exchange, Obstacle::Sms, &reason).await?;
         if !may_be_sent {
             OneTimeCodes::of(gateway).cancel_issue(code_key).await?;

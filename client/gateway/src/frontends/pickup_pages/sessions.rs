@@ -8,12 +8,13 @@ use rand::Rng as _;
 use sha2::{Digest as _, Sha256};
 
 use crate::frontends::pages::one_time_codes::HOUR;
+use crate::model::PickupLink;
 use crate::storage::store::{self, Store};
 
 const COOKIE: &str = "fairpost-mail";
 
 /// Starts a session for this mail, and returns the cookie's value.
-pub(super) async fn begin(store: &Store, link: &str, now: Timestamp) -> store::Result<String> {
+pub(super) async fn begin(store: &Store, link: &PickupLink, now: Timestamp) -> store::Result<String> {
     let mut secret = [0; 32];
     os_rng().fill_bytes(&mut secret);
     let secret = hex::encode(secret);
@@ -22,7 +23,12 @@ pub(super) async fn begin(store: &Store, link: &str, now: Timestamp) -> store::R
 }
 
 /// Whether the browser with this `Cookie` header may read this mail.
-pub(super) async fn is_open(store: &Store, link: &str, cookies: &str, now: Timestamp) -> store::Result<bool> {
+pub(super) async fn is_open(
+    store: &Store,
+    link: &PickupLink,
+    cookies: &str,
+    now: Timestamp,
+) -> store::Result<bool> {
     for secret in secrets(cookies) {
         if store.has_session(&digest(secret), link, now).await? {
             return Ok(true);

@@ -26,7 +26,7 @@ use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{Mail, Stage};
+use crate::model::{Mail, MailId, Stage};
 use crate::storage::files::SpooledBuffer;
 
 pub(super) async fn certificates(Extension(user): Extension<User>) -> PageResult {
@@ -73,7 +73,7 @@ impl<'a> Archive<'a> {
     }
 
     /// Adds mails that the user may see. `attention_ids` has the ids of those that need attention.
-    pub(super) async fn add(&mut self, mails: &[Mail], attention_ids: &[String]) -> anyhow::Result<()> {
+    pub(super) async fn add(&mut self, mails: &[Mail], attention_ids: &[MailId]) -> anyhow::Result<()> {
         let user = self.user;
         let replacements = Replacements::read(user, mails).await?;
         for group in mails.chunks(concurrently::MAX_JOBS) {
@@ -143,7 +143,7 @@ impl<'r> MailFiles<'r> {
     }
 
     fn add_failure(&mut self, error: &anyhow::Error, text_id: &str) {
-        tracing::warn!(mail = self.mail.id, "a ZIP file lacks evidence: {error:#}");
+        tracing::warn!(mail = self.mail.id.as_str(), "a ZIP file lacks evidence: {error:#}");
         self.missing_count += 1;
         self.add_remark(text_id);
     }

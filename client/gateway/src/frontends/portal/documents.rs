@@ -11,7 +11,7 @@ use super::{layout, search};
 use crate::delivery::evidence;
 use crate::frontends::http_transfer;
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{Mail, Stage, Task, reference};
+use crate::model::{Exchange, Mail, MailAction, Stage, reference};
 use crate::storage::files::SpooledBuffer;
 
 const PDF: &str = "application/pdf";
@@ -183,12 +183,12 @@ pub(super) fn name_for_passing_on(user: &User, mail: &Mail, kind: &str, extensio
 
 /// Whether `Task::Post` has yet to fetch the proof of posting from the cluster.
 pub(super) async fn is_posting_pending(user: &User, mail: &Mail) -> anyhow::Result<bool> {
-    Ok(mail.posted.is_none() && user.store().has_task(&Task::Post { mail: mail.id.clone() }).await?)
+    Ok(mail.posted.is_none() && user.store().has_task(&MailAction::Post.on(&mail.id)).await?)
 }
 
 pub(super) async fn download(
     Extension(user): Extension<User>,
-    Path((id, kind)): Path<(String, String)>,
+    Path((id, kind)): Path<(Exchange, String)>,
 ) -> PageResult {
     let (mail, gateway) = (search::find_visible_mail(&user, &id).await?, user.gateway());
     let files = user.store().mail_files(&mail.exchange, Reader::Sender).await?;

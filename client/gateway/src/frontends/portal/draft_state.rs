@@ -48,10 +48,10 @@ pub(super) fn is_editable(user: &User, draft: &Draft) -> bool {
 
 /// The mails that were made of this draft, as far as the user may still see them.
 pub(super) async fn sent_mails(user: &User, draft: &Draft) -> Result<Vec<Mail>, Failure> {
-    let ids: Vec<&str> = draft.progress.mails.iter().map(String::as_str).collect();
+    let ids = Vec::from_iter(&draft.progress.mails);
     let mut mails = user.store().mails_by_id(&ids).await?;
     mails.retain(|mail| user.has_mailbox(&mail.sender));
-    mails.sort_by_key(|mail| ids.iter().position(|id| *id == mail.id));
+    mails.sort_by_key(|mail| ids.iter().position(|id| **id == mail.id));
     Ok(mails)
 }
 

@@ -14,7 +14,7 @@ use super::search::{self, Search};
 use super::visit::{Failure, PageResult, User};
 use super::{layout, timeline};
 use crate::common::idn::display_address;
-use crate::model::{Mail, spreadsheet_cell};
+use crate::model::{Mail, MailId, spreadsheet_cell};
 use crate::storage::store::paginated_queries::Cursor;
 
 pub(super) const BATCH_SIZE: u32 = 100;
@@ -85,7 +85,7 @@ pub(super) fn header_row(
 }
 
 /// A mail's cells. `extra_cells` belong to the `extra_columns` of [`header_row`].
-pub(super) fn row(user: &User, mail: &Mail, attention_ids: &[String], extra_cells: &[String]) -> Vec<String> {
+pub(super) fn row(user: &User, mail: &Mail, attention_ids: &[MailId], extra_cells: &[String]) -> Vec<String> {
     let leading_cells = [
         format_time(user, mail.created),
         display_address(mail.sender.as_str()),
@@ -95,7 +95,7 @@ pub(super) fn row(user: &User, mail: &Mail, attention_ids: &[String], extra_cell
         layout::status(user, mail, attention_ids.contains(&mail.id)).1,
         mail.decided.map(|at| format_time(user, at)).unwrap_or_default(),
         format_time(user, mail.expires),
-        mail.exchange.clone(),
+        mail.exchange.to_string(),
         timeline::sent_by(mail).unwrap_or_default(),
     ];
     // Spreadsheets calculate with a plain date, and take a time with an offset for text.

@@ -12,7 +12,7 @@ use super::replacement::{self, Replacements};
 use super::search::{self, FILTERS, Search, SearchPage};
 use super::visit::{Failure, PageResult, User, link};
 use crate::common::idn::display_address;
-use crate::model::{AddressOrDomain, Mail, Stage, is_same};
+use crate::model::{AddressOrDomain, Mail, MailId, Stage, is_same};
 use crate::storage::store::paginated_queries::MailFilter;
 
 const PAGE_SIZE: u32 = 25;
@@ -185,7 +185,7 @@ fn filter_form(user: &User, scopes: &[AddressOrDomain], problems: &[Problem], is
 pub(super) fn table(
     user: &User,
     mails: &[Mail],
-    attention_ids: &[String],
+    attention_ids: &[MailId],
     replacements: &Replacements,
 ) -> Html {
     html! {

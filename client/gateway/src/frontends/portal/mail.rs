@@ -19,7 +19,7 @@ use super::{layout, send_again, timeline};
 use crate::common::idn::display_address;
 use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::model::{
-    Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, reference,
+    Exchange, Mail, MailAction, MailOptions, SecondFactor, Stage, TimelineEntry, TimelineEventKind, reference,
 };
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::staff_actions::StaffAction;
@@ -28,11 +28,11 @@ fn redirect_to_mail(mail: &Mail, action_result: &str) -> Response {
     redirect(&link(&format!("/mails/{}", mail.exchange), &[("done", action_result)]))
 }
 
-pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
+pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<Exchange>) -> PageResult {
     let (mail, store, path) = (find_visible_mail(&user, &id).await?, user.store(), format!("/mails/{id}"));
     let needs_attention = !store.needing_attention(std::slice::from_ref(&mail)).await?.is_empty();
     let is_open = mail.is_open();
-    let is_withdrawing = is_open && store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await?;
+    let is_withdrawing = is_open && store.has_task(&MailAction::Withdraw.on(&mail.id)).await?;
     let (entries, title) = (store.timeline(&mail.exchange).await?, layout::title(&user, &mail));
     let documents = Box::pin(Documents::of(&user, &mail)).await?;
     let timeline = timeline::render(&user, &mail, &entries, &store.staff_actions(&mail).await?);
@@ -192,11 +192,11 @@ pub(super) fn labelled_options(
 }
 
 pub(super) async fn record_action(user: &User, mail: &Mail, action: StaffAction) -> Result<(), Failure> {
-    tracing::info!(user = %user.address, mail = mail.id, ?action, "a user of the portal acts on a mail");
+    tracing::info!(user = %user.address, mail = mail.id.as_str(), ?action, "a user of the portal acts on a mail");
     Ok(user.store().record_action(mail, action, user.address.as_str()).await?)
 }
 
-pub(super) async fn remind(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
+pub(super) async fn remind(Extension(user): Extension<User>, Path(id): Path<Exchange>) -> PageResult {
     let mail = find_visible_mail(&user, &id).await?;
     let action_result = match requests::remind(user.store(), &mail, user.now).await? {
         Reminder::Queued => record_action(&user, &mail, StaffAction::Remind).await.map(|()| "reminded")?,
@@ -207,7 +207,7 @@ pub(super) async fn remind(Extension(user): Extension<User>, Path(id): Path<Stri
 }
 
 /// Clears the mail's attention mark, unless something has happened since the page was rendered.
-pub(super) async fn dismiss(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
+pub(super) async fn dismiss(Extension(user): Extension<User>, Path(id): Path<Exchange>) -> PageResult {
     let mail = find_visible_mail(&user, &id).await?;
     let current_version = attention_version(&mail, &user.store().timeline(&mail.exchange).await?);
     if user.query.non_empty("seen").is_some_and(|page_version| page_version != current_version) {
@@ -222,7 +222,7 @@ pub(super) async fn dismiss(Extension(user): Extension<User>, Path(id): Path<Str
 
 pub(super) async fn confirm_withdrawal(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<Exchange>,
 ) -> PageResult {
     let mail = find_visible_mail(&user, &id).await?;
     if mail.stage.is_end() {
@@ -260,7 +260,7 @@ fn withdrawal_page(
 
 pub(super) async fn withdraw(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<Exchange>,
     request: Request,
 ) -> PageResult {
     let (fields, _) = form::read(request).await?;

@@ -13,10 +13,10 @@ use super::visit::{Failure, PageResult, User};
 use super::{documents, layout, search, send_again};
 use crate::common::idn::display_address;
 use crate::frontends::http_transfer::{self, Download};
-use crate::model::{reference, sender_label};
+use crate::model::{Exchange, reference, sender_label};
 use crate::storage::files::SpooledBuffer;
 
-pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
+pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<Exchange>) -> PageResult {
     let (mail, path) = (search::find_visible_mail(&user, &id).await?, format!("/mails/{id}"));
     let ((_, text_and_files), title) = (read(&user, &mail).await?, layout::title(&user, &mail));
     let facts = [
@@ -56,7 +56,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     Ok(layout::page(&user, StatusCode::OK, &title, &content))
 }
 
-pub(super) async fn download_eml(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
+pub(super) async fn download_eml(Extension(user): Extension<User>, Path(id): Path<Exchange>) -> PageResult {
     let mail = search::find_visible_mail(&user, &id).await?;
     let StoredLetter { mut content, message_offset } = open(&user, &mail).await?;
     let kind = crate::delivery::evidence::letter_file_name(&mail, "letter");
@@ -64,13 +64,13 @@ pub(super) async fn download_eml(Extension(user): Extension<User>, Path(id): Pat
     let size = content.size()?.saturating_sub(message_offset);
     let read_from =
         move |offset: u64| content.seek(SeekFrom::Start(message_offset + offset)).map(|_| content);
-    let download = Download { name: &name, media_type: "message/rfc822", size, version: &id };
+    let download = Download { name: &name, media_type: "message/rfc822", size, version: id.as_str() };
     Ok(download.respond(&user.headers, read_from).await?)
 }
 
 pub(super) async fn file(
     Extension(user): Extension<User>,
-    Path((id, number)): Path<(String, String)>,
+    Path((id, number)): Path<(Exchange, String)>,
 ) -> PageResult {
     let (mut letter, text_and_files) = read(&user, &search::find_visible_mail(&user, &id).await?).await?;
     let part = number.parse().ok().and_then(|number| text_and_files.files.into_iter().nth(number));

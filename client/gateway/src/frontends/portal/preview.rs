@@ -13,6 +13,7 @@ use super::visit::{PageResult, User, redirect};
 use super::{compose_page, deadline, doubts, layout, mail, personal_details};
 use crate::delivery::certify_mail::Preview;
 use crate::delivery::message::{RecipientInvitationMail, TextBlock};
+use crate::model::{Exchange, PickupLink};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::DraftFile;
 
@@ -119,10 +120,11 @@ pub(super) fn invitation(
         sender,
         recipient,
         options: &preview.options,
-        exchange: "…",
+        exchange: &Exchange::new("…"),
         created: user.now,
         expires: preview.expires,
-        pickup_url: crate::services::smtp::page(config, "…").filter(|_| preview.has_pickup_here),
+        pickup_url: crate::services::smtp::page(config, &PickupLink::new("…"))
+            .filter(|_| preview.has_pickup_here),
         id: String::new(),
     };
     let message =

@@ -9,7 +9,7 @@ use maud::{Html, html};
 
 use super::visit::{Failure, User};
 use super::{draft_state, layout, session};
-use crate::model::{Mail, Stage, is_same, read_address_list, reference};
+use crate::model::{Exchange, Mail, Stage, is_same, read_address_list, reference};
 use crate::storage::store;
 use crate::storage::store::portal_drafts::{Draft, Fields};
 use crate::storage::store::staff_actions::StaffAction;
@@ -87,7 +87,7 @@ pub(super) async fn record(user: &User, draft: &Draft) -> Result<(), Failure> {
 
 /// The replacements that a user may see, by the exchange of their original.
 #[derive(Default)]
-pub(super) struct Replacements(BTreeMap<String, Vec<Mail>>);
+pub(super) struct Replacements(BTreeMap<Exchange, Vec<Mail>>);
 
 impl Replacements {
     pub(super) async fn read(user: &User, mails: &[Mail]) -> store::Result<Self> {

@@ -11,7 +11,7 @@ use jiff::civil::Date;
 
 use super::form::Problem;
 use super::visit::{Failure, User};
-use crate::model::{AddressOrDomain, Mail, Stage, domain};
+use crate::model::{AddressOrDomain, Exchange, Mail, MailId, Stage, domain};
 use crate::storage::store::paginated_queries::{Cursor, MailFilter};
 use crate::storage::store::{self, millis};
 
@@ -27,7 +27,7 @@ pub(super) struct Search {
 pub(super) struct SearchPage {
     pub(super) mails: Vec<Mail>,
     /// The ids of those that need attention.
-    pub(super) attention_ids: Vec<String>,
+    pub(super) attention_ids: Vec<MailId>,
     /// The cursor of the next page, if there is one.
     pub(super) next: Option<Cursor>,
 }
@@ -116,12 +116,12 @@ impl Search {
 }
 
 fn cursor(mail: &Mail) -> Cursor {
-    (millis(mail.created), mail.id.clone())
+    (millis(mail.created), mail.id.to_string())
 }
 
 /// The mail of this exchange, if the user may see and handle it.
-pub(super) async fn find_visible_mail(user: &User, exchange: &str) -> Result<Mail, Failure> {
-    if !exchange.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+pub(super) async fn find_visible_mail(user: &User, exchange: &Exchange) -> Result<Mail, Failure> {
+    if !exchange.as_str().bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(Failure::NotFound);
     }
     user.store().mail_by_exchange(exchange).await?.filter(|mail| user.may_see(mail)).ok_or(Failure::NotFound)

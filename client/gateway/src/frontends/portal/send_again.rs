@@ -17,7 +17,7 @@ use super::upload::{MAX_FILES, UploadAllowance};
 use super::visit::{Failure, PageResult, User, redirect};
 use super::{deadline, layout, letter, replacement, search};
 use crate::common::idn::display_address;
-use crate::model::{Mail, SecondFactor, random_id, reference};
+use crate::model::{Exchange, Mail, SecondFactor, random_id, reference};
 use crate::storage::store::portal_drafts::{Draft, Fields, Original};
 
 /// The hidden fields that say what a copy lacks, each with its text.
@@ -47,7 +47,7 @@ pub(super) fn warnings(user: &User, fields: &Fields) -> Vec<String> {
         .collect()
 }
 
-pub(super) async fn create(Extension(user): Extension<User>, Path(id): Path<String>) -> PageResult {
+pub(super) async fn create(Extension(user): Extension<User>, Path(id): Path<Exchange>) -> PageResult {
     let mail = search::find_visible_mail(&user, &id).await?;
     user.require_sender()?;
     let (letter, text_and_files) = stored_letter::read(&user, &mail).await?;

@@ -3,6 +3,8 @@
 //! The rules in this directory, and the deletion in `store::purge`, match on these types without a wildcard. So a new
 //! variant does not compile until its access, retention, erasure and backup are decided.
 
+use crate::model::Exchange;
+
 /// Declares an enum together with the list of its variants, so that the list can't miss one.
 macro_rules! listed_enum {
     ($(#[$attribute:meta])* $name:ident { $($(#[$comment:meta])* $variant:ident,)* }) => {
@@ -95,14 +97,14 @@ impl MailFile {
     }
 
     /// Its name in the file store.
-    pub(crate) fn name(self, exchange: &str) -> String {
+    pub(crate) fn name(self, exchange: &Exchange) -> String {
         format!("{}/{exchange}{}", self.directory(), self.extension())
     }
 
     /// The exchange of an entry in its directory, unless that is some other file.
-    pub(crate) fn exchange_of(self, entry: &str) -> Option<&str> {
+    pub(crate) fn exchange_of(self, entry: &str) -> Option<Exchange> {
         let is_exchange = |stem: &&str| stem.len() == 64 && stem.bytes().all(|byte| byte.is_ascii_hexdigit());
-        entry.strip_suffix(self.extension()).filter(is_exchange)
+        entry.strip_suffix(self.extension()).filter(is_exchange).map(Exchange::new)
     }
 }
 

@@ -33,7 +33,7 @@ use tokio::sync::SemaphorePermit;
 
 use crate::common::metrics;
 use crate::config::{Config, Relay as Settings};
-use crate::model::{Mail, domain};
+use crate::model::{Mail, PickupLink, domain};
 use crate::storage::files::SpooledBuffer;
 use connection::{Connection, SmtpFailure};
 pub(crate) use connection::{OutgoingMail, is_xforward_offer};
@@ -302,8 +302,8 @@ pub(crate) fn message_id(config: &Config, mail: &Mail) -> String {
 }
 
 /// The URL of the pickup page with this link token.
-pub(crate) fn page(config: &Config, link: &str) -> Option<String> {
-    Some(format!("{}/m/{link}", config.pickup_url()?))
+pub(crate) fn page(config: &Config, link: &PickupLink) -> Option<String> {
+    Some(format!("{}/m/{}", config.pickup_url()?, link.expose_secret()))
 }
 
 #[cfg(test)]

@@ -190,10 +190,10 @@ async fn a_sealed_mail_leads_to_its_page() {
         parsed.headers().get(SEALED_MARKER_FIELD).unwrap().raw_value().trim_ascii(),
         b"certified.example.org"
     );
-    let page = format!("https://pickup.example.org/m/{link}");
+    let page = format!("https://pickup.example.org/m/{}", link.expose_secret());
     assert!(parsed.body_text(0).unwrap().contains(&page));
     assert!(parsed.body_html(0).unwrap().contains(&format!("\">{page}</a>")));
-    assert!(!text.contains("Secret") && !text.contains(&sent.id), "{text}");
+    assert!(!text.contains("Secret") && !text.contains(sent.id.as_str()), "{text}");
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use crate::common::metrics;
 use crate::config;
 use crate::model::custody::{MailRows, Reader};
-use crate::model::{EventTopic, Mail, ReceivedEvent, ReceivedTopic, TaskOutcome};
+use crate::model::{EventTopic, Exchange, Mail, ReceivedEvent, ReceivedTopic, TaskOutcome};
 use crate::services::ssrf_guard::proxy;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::Store;
@@ -120,7 +120,7 @@ impl Webhooks {
     /// Like `deliver_event`, to the endpoints of a mail's recipient.
     pub(crate) async fn deliver_received_event(
         &self,
-        exchange: &str,
+        exchange: &Exchange,
         topic: ReceivedTopic,
         now: Timestamp,
     ) -> anyhow::Result<TaskOutcome> {

@@ -115,11 +115,11 @@ impl EncryptedFiles {
     }
 
     /// See [`Files::list_where`].
-    pub(crate) async fn list_where<F: Future<Output = anyhow::Result<Vec<String>>>>(
+    pub(crate) async fn list_where<T, F: Future<Output = anyhow::Result<Vec<T>>>>(
         &self,
         directory: &'static str,
         select: impl Fn(Vec<String>) -> F,
-    ) -> anyhow::Result<Vec<String>> {
+    ) -> anyhow::Result<Vec<T>> {
         self.files.list_where(directory, select).await
     }
 

@@ -4,7 +4,10 @@ use fairpost::{Span, Timestamp, Verdict};
 
 use super::delivery_reports::NewReport;
 use super::{Result, Store, evidence, millis, tasks};
-use crate::model::{DeliveryReport, MailForPickup, Obstacle, Stage, Task, TimelineEventKind as Kind};
+use crate::model::{
+    DeliveryReport, Exchange, ExchangeAction, MailForPickup, Obstacle, PickupLink, Stage, Task,
+    TimelineEventKind as Kind,
+};
 
 /// How long the page has to get the verdict itself, before the queue asks for it.
 const FIRST_POLL_DELAY: Span = Span::from_seconds(10);
@@ -32,11 +35,11 @@ impl Store {
                 if is_new {
                     evidence::insert_timeline_entry(connection, &exchange, choice, "", now).await?;
                 }
-                let unfinished_notice = Task::NotifyUnfinished { exchange: exchange.clone() };
+                let unfinished_notice = ExchangeAction::NotifyUnfinished.on(&exchange);
                 tasks::insert(connection, &[unfinished_notice], now.plus(notice_delay)).await?;
                 if is_inbound {
                     // Replace the task, so that a second answer does not wait for the first one's backoff.
-                    let notice = Task::NotifyAcceptance { exchange };
+                    let notice = ExchangeAction::NotifyAcceptance.on(&exchange);
                     tasks::remove(connection, &notice).await?;
                     tasks::insert(connection, &[notice], now.plus(FIRST_POLL_DELAY)).await
                 } else {
@@ -49,7 +52,12 @@ impl Store {
 
     /// Records that a request for this link's pickup page failed at this time. `was_reading` says whether it was to
     /// display the mail.
-    pub(crate) async fn add_failed_visit(&self, link: &str, at: Timestamp, was_reading: bool) -> Result<()> {
+    pub(crate) async fn add_failed_visit(
+        &self,
+        link: &PickupLink,
+        at: Timestamp,
+        was_reading: bool,
+    ) -> Result<()> {
         // The token is left encrypted, since a missing key may be why the request failed.
         let query = sqlx::query(select!(deliveries, "WHERE link = $1")).bind(link);
         let Some(delivery) = self.fetch_deliveries(query).await?.pop() else { return Ok(()) };
@@ -94,7 +102,7 @@ impl Store {
     }
 
     /// Records when an accepted mail was first displayed. The timeline has a display only before or after a failed one.
-    pub(crate) async fn mark_shown(&self, exchange: &str) -> Result<()> {
+    pub(crate) async fn mark_shown(&self, exchange: &Exchange) -> Result<()> {
         let update = sqlx::query("UPDATE deliveries SET shown = $2 WHERE exchange = $1 AND shown IS NULL");
         self.database.commit_statement(update.bind(exchange.to_owned()).bind(millis(fairpost::now()))).await
     }
@@ -112,13 +120,13 @@ impl Store {
         Ok(self.database.fetch_optional(query).await?.is_some())
     }
 
-    async fn was_shown(&self, exchange: &str) -> Result<bool> {
+    async fn was_shown(&self, exchange: &Exchange) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM deliveries WHERE exchange = $1 AND shown IS NOT NULL");
         Ok(self.database.fetch_optional(query.bind(exchange)).await?.is_some())
     }
 
     /// Whether the last recorded attempt to display this mail has failed.
-    pub(crate) async fn has_display_failed(&self, exchange: &str) -> Result<bool> {
+    pub(crate) async fn has_display_failed(&self, exchange: &Exchange) -> Result<bool> {
         let mut steps = self.timeline_without_outages(exchange).await?.into_iter().map(|entry| entry.step);
         Ok(steps.rfind(|step| matches!(step, Kind::DisplayFailed | Kind::Displayed))
             == Some(Kind::DisplayFailed))

@@ -5,8 +5,8 @@ use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Result, Store, mailings, millis, pad_to_power_of_two, placeholders};
-use crate::model::Mail;
 use crate::model::mail_state::HAS_VERDICT;
+use crate::model::{Exchange, Mail, MailId};
 
 /// The step in `timeline` whose detail is the id of the mail's replacement. [`Store::timeline`] skips it.
 pub(super) const REPLACED_STEP: &str = "replaced";
@@ -23,7 +23,7 @@ pub(super) fn after_withdrawal_sql() -> String {
 
 impl Store {
     /// The ids of those mails that are marked as needing their sender's attention.
-    pub(crate) async fn needing_attention(&self, mails: &[Mail]) -> Result<Vec<String>> {
+    pub(crate) async fn needing_attention(&self, mails: &[Mail]) -> Result<Vec<MailId>> {
         let placeholders: String = (1..=mails.len()).map(|index| format!(", ${index}")).collect();
         // Not `= 1`, which would let the planner scan the index of all marked mails.
         let query = format!("SELECT id FROM mails WHERE id IN (''{placeholders}) AND attention > 0");
@@ -34,7 +34,7 @@ impl Store {
 
     /// Clears a mail's attention mark. If the mail has a verdict, its mailing row is marked as handled, so that a late
     /// report, which sets the mark again, does not have the letter printed twice.
-    pub(crate) async fn dismiss(&self, id: &str) -> Result<()> {
+    pub(crate) async fn dismiss(&self, id: &MailId) -> Result<()> {
         let update_row = format!(
             "UPDATE mailing_rows SET handled = 1 WHERE mail = $1 \
              AND EXISTS (SELECT 1 FROM mails WHERE id = $1 AND {HAS_VERDICT})"
@@ -51,7 +51,7 @@ impl Store {
                     mails WHERE id = $1 ON CONFLICT DO NOTHING";
         let select =
             sqlx::query("SELECT detail FROM timeline WHERE exchange = $1 AND step = $2 AND detail <> ''");
-        let first_mail: String =
+        let first_mail: MailId =
             match self.database.fetch_optional(select.bind(&original.exchange).bind(REPLACEMENT_STEP)).await?
             {
                 Some(row) => row.try_get("detail")?,
@@ -83,7 +83,7 @@ impl Store {
     }
 
     /// The replacements of these exchanges, the oldest first, each with the exchange of its original.
-    pub(crate) async fn replacements(&self, exchanges: &[String]) -> Result<Vec<(String, Mail)>> {
+    pub(crate) async fn replacements(&self, exchanges: &[Exchange]) -> Result<Vec<(Exchange, Mail)>> {
         let query = format!(
             "SELECT exchange, detail FROM timeline WHERE exchange IN ({}) AND step = '{REPLACED_STEP}' \
              ORDER BY happened",
@@ -93,7 +93,7 @@ impl Store {
             .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, exchange| query.bind(exchange));
         let mut replacements = Vec::new();
         for row in self.database.fetch_all(query).await? {
-            if let Some(replacement) = self.mail(row.try_get("detail")?).await? {
+            if let Some(replacement) = self.mail(&row.try_get("detail")?).await? {
                 replacements.push((row.try_get("exchange")?, replacement));
             }
         }

@@ -5,11 +5,11 @@ use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Result, Store, millis};
-use crate::model::MailForPickup;
+use crate::model::{Exchange, MailForPickup};
 
 impl Store {
     /// The exchanges of customers' and other providers' mails to this address, the newest first.
-    pub(crate) async fn exchanges_to(&self, recipient: &Address, limit: u32) -> Result<Vec<String>> {
+    pub(crate) async fn exchanges_to(&self, recipient: &Address, limit: u32) -> Result<Vec<Exchange>> {
         self.exchanges_where("lower(recipient) = $1", recipient, limit).await
     }
 
@@ -18,7 +18,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn exchanges_from_or_to(&self, address: &Address, limit: u32) -> Result<Vec<String>> {
+    pub async fn exchanges_from_or_to(&self, address: &Address, limit: u32) -> Result<Vec<Exchange>> {
         self.exchanges_where("lower(sender) = $1 OR lower(recipient) = $1", address, limit).await
     }
 
@@ -27,7 +27,7 @@ impl Store {
         condition: &'static str,
         address: &Address,
         limit: u32,
-    ) -> Result<Vec<String>> {
+    ) -> Result<Vec<Exchange>> {
         let selects = ["mails", "deliveries", "received_mails"]
             .map(|table| format!("SELECT exchange, created FROM {table} WHERE {condition}"));
         let query = format!("{} ORDER BY created DESC, exchange LIMIT $2", selects.join(" UNION "));

@@ -5,6 +5,7 @@ use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use super::{Database, Result, Store, millis, placeholders, time};
+use crate::model::Exchange;
 
 impl Store {
     /// Deletes the rows that match `condition` with this `$1`, in statements that each end within the time limit.
@@ -31,13 +32,13 @@ impl Store {
         table: &str,
         column: &str,
         before: i64,
-    ) -> Result<Option<Vec<String>>> {
+    ) -> Result<Option<Vec<Exchange>>> {
         let query = format!(
             "SELECT exchange, (SELECT COUNT(*) FROM mails WHERE exchange = {table}.exchange) AS number FROM {table} \
              WHERE has_mail = 0 AND {column} < $1 ORDER BY {column} LIMIT 256"
         );
         let rows = self.database.fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(before)).await?;
-        let (mut with_mail, mut without_mail) = (Vec::<String>::new(), Vec::new());
+        let (mut with_mail, mut without_mail) = (Vec::<Exchange>::new(), Vec::new());
         for row in &rows {
             let list = if row.try_get::<i64, _>("number")? > 0 { &mut with_mail } else { &mut without_mail };
             list.push(row.try_get("exchange")?);

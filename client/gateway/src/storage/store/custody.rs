@@ -10,8 +10,7 @@ use super::undecidable::UNDECIDABLE_REPORT;
 use super::{BATCH_SIZE, Database, Result, decode_error, millis, pad_to_power_of_two, protocol, time};
 use crate::model::custody::{Custody, Period, Periods, RecipientPage, RegisterEntry, SenderSide, Term};
 use crate::model::retention::days;
-use crate::model::task::family::{CERTIFICATE, NOTIFY, REPORT};
-use crate::model::{ReceivedStage, Stage, TimelineEventKind};
+use crate::model::{Exchange, ReceivedStage, Stage, TaskKind, TimelineEventKind};
 
 /// The tables whose rows have files, named after their `exchange`.
 pub(super) const TABLES_OF_MAILS: [&str; 3] = ["mails", "deliveries", "received_mails"];
@@ -20,10 +19,14 @@ pub(super) const TABLES_OF_MAILS: [&str; 3] = ["mails", "deliveries", "received_
 static FACTS_SQL: LazyLock<String> = LazyLock::new(|| {
     let count_tasks =
         |names: &[String]| format!("SELECT COUNT(*) FROM tasks WHERE name IN ({})", names.join(", "));
-    let notify = |detail: &str| NOTIFY.name_sql(&["m.id", detail]);
-    let undecidable_report = REPORT.name_sql(&["m.id", &format!("'{}'", UNDECIDABLE_REPORT.id(None))]);
-    let final_notices =
-        count_tasks(&[notify("m.stage"), notify(&format!("'{CERTIFICATE}'")), undecidable_report]);
+    let notify = |detail: &str| TaskKind::Notify.name_sql(&["m.id", detail]);
+    let undecidable_report =
+        TaskKind::Report.name_sql(&["m.id", &format!("'{}'", UNDECIDABLE_REPORT.id(None))]);
+    let final_notices = count_tasks(&[
+        notify("m.stage"),
+        TaskKind::NotifyCertificate.name_sql(&["m.id"]),
+        undecidable_report,
+    ]);
     let first_notices = count_tasks(&[notify("'sent'")]);
     // Releases before 0.9.0 mailed the opening, and promised to keep it if that mail bounced.
     let bounced_openings = format!(
@@ -115,7 +118,7 @@ pub(super) fn days_before(now: Timestamp, count: u32) -> i64 {
 
 impl Database {
     /// The next batch of candidates; `None` at the end.
-    pub(crate) async fn next_batch(&self, candidates: &mut Candidates) -> Result<Option<Vec<String>>> {
+    pub(crate) async fn next_batch(&self, candidates: &mut Candidates) -> Result<Option<Vec<Exchange>>> {
         let Candidates { table, time, condition, key, cursor } = candidates;
         let query = format!(
             "SELECT exchange, {time} AS position FROM {table} WHERE {condition} AND {time} >= $2 \
@@ -145,12 +148,17 @@ impl Database {
     }
 
     /// The facts about an exchange. One that is unknown has none.
-    pub(crate) async fn custody(&self, exchange: &str) -> Result<Custody> {
-        Ok(self.custodies(&[exchange]).await?.pop().map(|(_, custody)| custody).unwrap_or_default())
+    pub(crate) async fn custody(&self, exchange: &Exchange) -> Result<Custody> {
+        Ok(self
+            .custodies(std::slice::from_ref(exchange))
+            .await?
+            .pop()
+            .map(|(_, custody)| custody)
+            .unwrap_or_default())
     }
 
     /// The facts about these exchanges, in the order of the exchanges' ids.
-    pub(super) async fn custodies(&self, exchanges: &[impl AsRef<str>]) -> Result<Vec<(String, Custody)>> {
+    pub(super) async fn custodies(&self, exchanges: &[Exchange]) -> Result<Vec<(Exchange, Custody)>> {
         if exchanges.is_empty() {
             return Ok(Vec::new());
         }
@@ -158,7 +166,7 @@ impl Database {
             (1..=pad_to_power_of_two(exchanges).count()).map(|index| format!("(${index})")).collect();
         let query = format!("WITH wanted (exchange) AS (VALUES {}) {}", values.join(", "), *FACTS_SQL);
         let query = pad_to_power_of_two(exchanges)
-            .fold(sqlx::query(AssertSqlSafe(query)), |query, exchange| query.bind(exchange.as_ref()));
+            .fold(sqlx::query(AssertSqlSafe(query)), |query, exchange| query.bind(exchange));
         let rows = self.fetch_all(query).await?;
         let custodies = rows.iter().map(|row| Ok((row.try_get("exchange")?, read_custody(row)?)));
         Ok(custodies.collect::<Result<std::collections::BTreeMap<_, _>>>()?.into_iter().collect())

@@ -6,7 +6,7 @@ use sqlx::Row as _;
 
 use super::columns::MAIL_COLUMNS;
 use super::{Result, Store, address, millis, read_count};
-use crate::model::Mail;
+use crate::model::{Mail, MailingId};
 
 const BATCH_SIZE: u32 = 200;
 
@@ -92,7 +92,7 @@ impl Store {
     }
 
     /// The ids of the mailings that were started by `cutoff`, and have not been checked for delays since.
-    pub(crate) async fn mailings_to_check(&self, cutoff: Timestamp) -> Result<Vec<String>> {
+    pub(crate) async fn mailings_to_check(&self, cutoff: Timestamp) -> Result<Vec<MailingId>> {
         let query = format!(
             "SELECT id FROM mailings WHERE checked < started AND started <= $1 ORDER BY started DESC LIMIT {BATCH_SIZE}"
         );
@@ -102,7 +102,7 @@ impl Store {
     }
 
     /// Records that the mailing has been checked for delayed invitations since its start at `started_at`.
-    pub(crate) async fn mark_mailing_checked(&self, id: &str, started_at: Timestamp) -> Result<()> {
+    pub(crate) async fn mark_mailing_checked(&self, id: &MailingId, started_at: Timestamp) -> Result<()> {
         let update = sqlx::query("UPDATE mailings SET checked = $2 WHERE id = $1");
         self.database.execute(update.bind(id).bind(millis(started_at))).await.map(drop)
     }

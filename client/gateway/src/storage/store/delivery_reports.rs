@@ -8,8 +8,8 @@ use sqlx::any::AnyRow;
 use super::database::Query;
 use super::{Result, Store, millis, read_count, tasks, time};
 use crate::model::{
-    DeliveryReport, Event, EventTopic, Mail, Obstacle, Task, TimelineEntry, TimelineEventKind,
-    without_secrets,
+    DeliveryReport, Event, EventTopic, Exchange, Mail, MailAction, MailId, Obstacle, Task, TimelineEntry,
+    TimelineEventKind, without_secrets,
 };
 
 /// An attempt to answer that began before the deadline has failed by this long after it.
@@ -61,7 +61,7 @@ impl Store {
     /// When the database can't be written.
     pub(crate) async fn add_report(
         &self,
-        mail: &str,
+        mail: &MailId,
         report: &DeliveryReport,
         original_message: Option<&[u8]>,
     ) -> Result<bool> {
@@ -76,7 +76,12 @@ impl Store {
     }
 
     /// Reports that an attempt to answer a customer's open mail has failed. The same failure counts once an hour.
-    pub(crate) async fn add_obstacle(&self, exchange: &str, obstacle: Obstacle, reason: &str) -> Result<()> {
+    pub(crate) async fn add_obstacle(
+        &self,
+        exchange: &Exchange,
+        obstacle: Obstacle,
+        reason: &str,
+    ) -> Result<()> {
         let now = fairpost::now();
         let is_open = |mail: &Mail| mail.is_open() && now < mail.expires.plus(MAX_ANSWER_DURATION);
         if let Some(mail) = self.mail_by_exchange(exchange).await?.filter(is_open) {
@@ -90,14 +95,14 @@ impl Store {
 
     /// Like `add_report`. One transaction adds the report to the timeline and the API's events, and queues the
     /// webhooks, the notification and the follow-up task.
-    pub(crate) async fn store_report(&self, mail: &str, new_report: NewReport<'_>) -> Result<bool> {
+    pub(crate) async fn store_report(&self, mail: &MailId, new_report: NewReport<'_>) -> Result<bool> {
         self.store_report_with(mail, new_report, Vec::new()).await
     }
 
     /// Like `store_report`, and runs `statements` in its transaction if the report is new.
     pub(super) async fn store_report_with(
         &self,
-        mail: &str,
+        mail: &MailId,
         new_report: NewReport<'_>,
         statements: Vec<Query<'static>>,
     ) -> Result<bool> {
@@ -148,10 +153,10 @@ impl Store {
                 }
                 let mut new_tasks = Vec::new();
                 if tasks::has_webhook(connection, &mail).await? {
-                    new_tasks.push(Task::CallReport { mail: mail.clone(), report: id.clone() });
+                    new_tasks.push(MailAction::CallReport { report: id.clone() }.on(&mail));
                 }
                 let is_mailed = !skips_notification && (earlier_count == 0 || is_outage || !report.recurs());
-                new_tasks.extend(is_mailed.then_some(Task::Report { mail, report: id }));
+                new_tasks.extend(is_mailed.then_some(MailAction::Report { report: id }.on(&mail)));
                 tasks::insert(connection, &new_tasks, now).await?;
                 if let Some((task, due_at)) = follow_up {
                     tasks::insert(connection, &[task], due_at).await?;
@@ -190,7 +195,7 @@ impl Store {
     /// A report, and the mail that carried it if that was kept.
     pub(crate) async fn report(
         &self,
-        mail: &str,
+        mail: &MailId,
         id: &str,
     ) -> Result<Option<(DeliveryReport, Option<Vec<u8>>)>> {
         let query = sqlx::query("SELECT kind, content, original FROM reports WHERE mail = $1 AND id = $2");
@@ -205,7 +210,7 @@ impl Store {
     }
 
     /// All reports about a mail.
-    pub(crate) async fn reports(&self, mail: &str) -> Result<Vec<DeliveryReport>> {
+    pub(crate) async fn reports(&self, mail: &MailId) -> Result<Vec<DeliveryReport>> {
         let query =
             sqlx::query("SELECT kind, content FROM reports WHERE mail = $1 ORDER BY kind, id").bind(mail);
         self.database.fetch_all(query).await?.iter().map(|row| self.read_report(row)).collect()

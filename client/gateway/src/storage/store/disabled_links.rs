@@ -7,8 +7,7 @@ use super::delivery_reports::NewReport;
 use super::purge::{keyed, link_deletions};
 use super::staff_actions::{SUPPORT_ACTOR, StaffAction};
 use super::{Result, Store, millis};
-use crate::model::task::family;
-use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, Obstacle, OutageKind, Task};
+use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, MailAction, Obstacle, OutageKind, TaskKind};
 
 /// The SQL condition for the rows of `deliveries` whose mails can still be answered.
 pub(super) fn is_answerable_sql() -> String {
@@ -23,18 +22,18 @@ pub(super) fn is_answerable_sql() -> String {
 impl Store {
     /// Deletes the link, states that in the timeline, and tells the sender, in one transaction.
     pub(super) async fn disable_link(&self, mail: &Mail) -> Result<()> {
-        let (now, id) = (fairpost::now(), || mail.id.clone());
-        let mut obsolete_tasks = vec![Task::Deliver { mail: id() }, Task::Resend { mail: id() }];
-        obsolete_tasks.extend((0..MAX_REMINDERS).map(|number| Task::Remind { mail: id(), number }));
+        let (now, id) = (fairpost::now(), &mail.id);
+        let mut obsolete_tasks = vec![MailAction::Deliver.on(id), MailAction::Resend.on(id)];
+        obsolete_tasks.extend((0..MAX_REMINDERS).map(|number| MailAction::Remind { number }.on(id)));
         let mut statements = link_deletions(&mail.exchange);
         statements.push(keyed("UPDATE mails SET link_disabled = 1 WHERE id = $1", &mail.id));
         statements.extend(
-            obsolete_tasks.iter().map(|task| keyed("DELETE FROM tasks WHERE name = $1", &task.name())),
+            obsolete_tasks.iter().map(|task| keyed("DELETE FROM tasks WHERE name = $1", task.name())),
         );
-        statements.push(keyed("DELETE FROM tasks WHERE name LIKE $1", &family::RETRY.pattern(&mail.id)));
+        statements.push(keyed("DELETE FROM tasks WHERE name LIKE $1", TaskKind::Retry.pattern(&mail.id)));
         let report = NewReport::new(DeliveryReport::Blocked(Obstacle::LinkDisabled, String::new()), &[]);
         // Queue a poll for the verdict (`Follow`): a mail whose invitation has not left has none yet.
-        let report = NewReport { at: now, follow_up: Some((Task::Follow { mail: id() }, now)), ..report };
+        let report = NewReport { at: now, follow_up: Some((MailAction::Follow.on(id), now)), ..report };
         self.store_report_with(&mail.id, report, statements).await.map(drop)
     }
 

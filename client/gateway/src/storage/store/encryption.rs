@@ -26,7 +26,7 @@ impl Store {
             let query = select!(mails, "WHERE encrypted_subject IS NULL AND id > $1 ORDER BY id LIMIT $2");
             let mails = self.fetch_mails(sqlx::query(query).bind(cursor).bind(BATCH_SIZE)).await?;
             let Some(last) = mails.last() else { break };
-            cursor = last.id.clone();
+            cursor = last.id.to_string();
             let work = stream::iter(mails).map(|mail| self.encrypt_mail(mail));
             results.add(work.buffer_unordered(CONCURRENCY).collect().await);
         }
@@ -35,7 +35,7 @@ impl Store {
             let query = select!(deliveries, "WHERE encrypted = 0 AND link > $1 ORDER BY link LIMIT $2");
             let deliveries = self.fetch_deliveries(sqlx::query(query).bind(cursor).bind(BATCH_SIZE)).await?;
             let Some(last) = deliveries.last() else { break };
-            cursor = last.link.clone();
+            cursor = last.link.expose_secret().to_owned();
             let work = stream::iter(deliveries).map(|delivery| self.encrypt_delivery(delivery));
             results.add(work.buffer_unordered(CONCURRENCY).collect().await);
         }

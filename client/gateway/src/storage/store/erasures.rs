@@ -4,12 +4,12 @@ use fairpost::Timestamp;
 
 use super::purge::{keyed, link_deletions};
 use super::{Result, Store, evidence, millis, tasks};
-use crate::model::{Task, TimelineEventKind};
+use crate::model::{Exchange, ExchangeAction, TimelineEventKind};
 
 impl Store {
     /// Ends the link, states the erasure in the timeline, and queues its repetition, in one transaction. It changes
     /// nothing if the mail is erased already.
-    pub(crate) async fn record_erasure(&self, exchange: &str, repeat_at: Timestamp) -> Result<()> {
+    pub(crate) async fn record_erasure(&self, exchange: &Exchange, repeat_at: Timestamp) -> Result<()> {
         let (exchange, now) = (exchange.to_owned(), fairpost::now());
         let change = self.database.transact(move |connection| {
             Box::pin(async move {
@@ -25,8 +25,8 @@ impl Store {
                 }
                 evidence::insert_timeline_entry(connection, &exchange, TimelineEventKind::Erased, "", now)
                     .await?;
-                tasks::remove(connection, &Task::NotifyAcceptance { exchange: exchange.clone() }).await?;
-                tasks::insert(connection, &[Task::Erase { exchange }], repeat_at).await
+                tasks::remove(connection, &ExchangeAction::NotifyAcceptance.on(&exchange)).await?;
+                tasks::insert(connection, &[ExchangeAction::Erase.on(&exchange)], repeat_at).await
             })
         });
         change.await

@@ -9,7 +9,7 @@ use sqlx::Row as _;
 
 use super::paginated_queries::{EventRecord, event_conditions};
 use super::{Result, Store, millis};
-use crate::model::AddressOrDomain;
+use crate::model::{AddressOrDomain, MailId};
 
 /// How many events one transaction numbers.
 const BATCH_SIZE: u32 = 1000;
@@ -35,7 +35,7 @@ impl Store {
         &self,
         owner: &AddressOrDomain,
         topic: Option<&str>,
-        mail: Option<String>,
+        mail: Option<&MailId>,
         after: i64,
         limit: u32,
     ) -> Result<Vec<(i64, EventRecord)>> {

@@ -5,7 +5,7 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::staff_actions::{SUPPORT_ACTOR, StaffAction};
 use super::{Result, Store, millis, tasks, time};
-use crate::model::{Mail, TimelineEntry, TimelineEventKind};
+use crate::model::{Exchange, Mail, TimelineEntry, TimelineEventKind};
 
 /// Anyone with a link can request any number of codes, so only this many of the newest entries of a kind are kept.
 const MAX_ENTRIES_PER_KIND: i64 = 20;
@@ -39,25 +39,25 @@ impl Store {
     }
 
     /// The proof of posting of this exchange.
-    pub(crate) async fn posting_proof(&self, exchange: &str) -> Result<Option<Vec<u8>>> {
+    pub(crate) async fn posting_proof(&self, exchange: &Exchange) -> Result<Option<Vec<u8>>> {
         let query = sqlx::query("SELECT proof FROM postings WHERE exchange = $1").bind(exchange);
         let row = self.database.fetch_optional(query).await?;
         row.map(|row| self.decrypt(&row.try_get::<Vec<u8>, _>("proof")?)).transpose()
     }
 
-    pub(crate) async fn sealed_header(&self, exchange: &str) -> Result<Option<Vec<u8>>> {
+    pub(crate) async fn sealed_header(&self, exchange: &Exchange) -> Result<Option<Vec<u8>>> {
         let query = sqlx::query("SELECT header FROM sealed_headers WHERE exchange = $1").bind(exchange);
         let row = self.database.fetch_optional(query).await?;
         row.map(|row| self.decrypt(&row.try_get::<Vec<u8>, _>("header")?)).transpose()
     }
 
-    pub(crate) async fn store_sealed_header(&self, exchange: &str, header: &[u8]) -> Result<()> {
+    pub(crate) async fn store_sealed_header(&self, exchange: &Exchange, header: &[u8]) -> Result<()> {
         self.database.execute(self.insert_sealed_header(exchange, header)?).await.map(drop)
     }
 
     pub(super) fn insert_sealed_header(
         &self,
-        exchange: &str,
+        exchange: &Exchange,
         header: &[u8],
     ) -> Result<super::database::Query<'static>> {
         let insert = "INSERT INTO sealed_headers (exchange, header) SELECT $1, $2 \
@@ -69,7 +69,7 @@ impl Store {
     /// Adds an entry with the current time to an exchange's timeline.
     pub(crate) async fn add_timeline_entry(
         &self,
-        exchange: &str,
+        exchange: &Exchange,
         step: TimelineEventKind,
         detail: &str,
     ) -> Result<()> {
@@ -79,7 +79,7 @@ impl Store {
     /// Adds a timeline entry. Date a message by its submission, since its effects can precede the server's response.
     pub(crate) async fn add_timeline_entry_at(
         &self,
-        exchange: &str,
+        exchange: &Exchange,
         step: TimelineEventKind,
         detail: &str,
         at: Timestamp,
@@ -104,7 +104,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub(crate) async fn timeline(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
+    pub(crate) async fn timeline(&self, exchange: &Exchange) -> Result<Vec<TimelineEntry>> {
         let mut entries = self.timeline_without_outages(exchange).await?;
         for (kind, outage) in self.outages_of(exchange).await? {
             entries.push(TimelineEntry { at: outage.began, step: kind.step(), detail: outage.detail() });
@@ -113,7 +113,7 @@ impl Store {
         Ok(entries)
     }
 
-    pub(crate) async fn timeline_without_outages(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
+    pub(crate) async fn timeline_without_outages(&self, exchange: &Exchange) -> Result<Vec<TimelineEntry>> {
         let query = sqlx::query(select!(timeline, "WHERE exchange = $1 ORDER BY happened")).bind(exchange);
         let mut entries = Vec::new();
         for row in self.database.fetch_all(query).await? {
@@ -132,7 +132,7 @@ impl Store {
 
 pub(super) async fn insert_timeline_entry(
     connection: &mut AnyConnection,
-    exchange: &str,
+    exchange: &Exchange,
     step: TimelineEventKind,
     detail: &str,
     at: Timestamp,

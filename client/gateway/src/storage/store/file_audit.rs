@@ -5,6 +5,7 @@ use sqlx::{AssertSqlSafe, Row as _};
 use super::custody::TABLES_OF_MAILS;
 use super::{Database, Result, Store};
 use crate::common::concurrently;
+use crate::model::Exchange;
 use crate::model::custody::{Backup, MailFile};
 
 /// How many mails' files are listed per page.
@@ -13,7 +14,7 @@ const PAGE_SIZE: i64 = 512;
 /// A file that a backup has, if it exists.
 pub(crate) struct FileReference {
     pub(crate) kind: MailFile,
-    pub(crate) exchange: String,
+    pub(crate) exchange: Exchange,
     /// Whether the mail is damaged without it.
     pub(crate) is_required: bool,
 }
@@ -36,9 +37,9 @@ impl Database {
         let query =
             sqlx::query(AssertSqlSafe(format!("{} ORDER BY exchange LIMIT $2", pages.join(" UNION "))));
         let rows = self.fetch_all(query.bind(&*cursor).bind(PAGE_SIZE)).await?;
-        let exchanges = rows.iter().map(|row| row.try_get("exchange")).collect::<Result<Vec<String>>>()?;
+        let exchanges = rows.iter().map(|row| row.try_get("exchange")).collect::<Result<Vec<Exchange>>>()?;
         let Some(last) = exchanges.last() else { return Ok(None) };
-        last.clone_into(cursor);
+        *cursor = last.to_string();
         let mut files = Vec::new();
         for (exchange, custody) in self.custodies(&exchanges).await? {
             for kind in MailFile::ALL.iter().copied().rev() {

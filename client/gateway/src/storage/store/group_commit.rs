@@ -131,7 +131,7 @@ mod tests {
     use sqlx::Row as _;
 
     use super::*;
-    use crate::model::Task;
+    use crate::model::{MailAction, MailId};
     use crate::storage::store::{Database, tasks, time};
 
     async fn store() -> (Database, tempfile::TempDir) {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     async fn add(store: &Database, mail: &str) -> sqlx::Result<()> {
-        let task = [Task::Follow { mail: mail.to_owned() }];
+        let task = [MailAction::Follow.on(&MailId::new(mail))];
         store
             .transact(|connection| Box::pin(async move { tasks::insert(connection, &task, time(0)).await }))
             .await
@@ -195,7 +195,8 @@ mod tests {
         let fail = || {
             store.transact(|connection| {
                 Box::pin(async move {
-                    tasks::insert(connection, &[Task::Follow { mail: "half".to_owned() }], time(0)).await?;
+                    tasks::insert(connection, &[MailAction::Follow.on(&MailId::new("half"))], time(0))
+                        .await?;
                     sqlx::query("DELETE FROM nowhere").execute(connection).await.map(|_| ())
                 })
             })

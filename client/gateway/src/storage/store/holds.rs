@@ -4,6 +4,7 @@ use fairpost::Timestamp;
 use sqlx::Row as _;
 
 use super::{Result, Store, millis, time};
+use crate::model::Exchange;
 
 impl Store {
     /// Places a hold, unless the mail has one.
@@ -11,7 +12,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn hold(&self, exchange: &str) -> Result<()> {
+    pub async fn hold(&self, exchange: &Exchange) -> Result<()> {
         let insert =
             sqlx::query("INSERT INTO holds (exchange, placed) VALUES ($1, $2) ON CONFLICT DO NOTHING");
         self.database.execute(insert.bind(exchange).bind(millis(fairpost::now()))).await.map(drop)
@@ -22,12 +23,12 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn lift_hold(&self, exchange: &str) -> Result<()> {
+    pub async fn lift_hold(&self, exchange: &Exchange) -> Result<()> {
         let delete = sqlx::query("DELETE FROM holds WHERE exchange = $1");
         self.database.execute(delete.bind(exchange)).await.map(drop)
     }
 
-    pub(crate) async fn held_since(&self, exchange: &str) -> Result<Option<Timestamp>> {
+    pub(crate) async fn held_since(&self, exchange: &Exchange) -> Result<Option<Timestamp>> {
         let query = sqlx::query("SELECT placed FROM holds WHERE exchange = $1").bind(exchange);
         self.database.fetch_optional(query).await?.map(|row| row.try_get("placed").map(time)).transpose()
     }

@@ -8,7 +8,7 @@ use sqlx::Row as _;
 
 use super::columns::MAIL_COLUMNS;
 use super::{BATCH_SIZE, Result, Store, millis, placeholders, time};
-use crate::model::{Mail, MailObject};
+use crate::model::{Mail, MailId, MailObject};
 
 const REQUEST_RETENTION: Span = Span::from_seconds(86_400);
 /// A request's mails may have been dated by another gateway's clock.
@@ -33,11 +33,11 @@ pub(crate) struct StoredResponse {
 }
 
 impl StoredResponse {
-    pub(crate) fn mail_ids(&self) -> Vec<String> {
+    pub(crate) fn mail_ids(&self) -> Vec<MailId> {
         let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
         let objects = body.get("mails").and_then(Value::as_array).into_iter().flatten().chain([&body]);
         let mails = objects.filter(|object| object.get("exchange").is_some());
-        mails.filter_map(|mail| Some(mail.get("id")?.as_str()?.to_owned())).collect()
+        mails.filter_map(|mail| mail.get("id")?.as_str().map(MailId::new)).collect()
     }
 
     /// Replaces what the body says about this mail by its current state.
@@ -47,7 +47,9 @@ impl StoredResponse {
             Some(batch) => batch.as_mut_slice(),
             None => std::slice::from_mut(&mut body),
         };
-        for object in objects.iter_mut().filter(|object| object.get("id").is_some_and(|id| *id == mail.id)) {
+        for object in
+            objects.iter_mut().filter(|object| object.get("id").is_some_and(|id| *id == mail.id.as_str()))
+        {
             *object = serde_json::to_value(MailObject::new(mail))?;
         }
         self.body = body.to_string();
@@ -152,7 +154,7 @@ impl Store {
 
     async fn redact_response(&self, request_key: &str, mut response: StoredResponse) -> anyhow::Result<()> {
         let ids = response.mail_ids();
-        let mails = self.mails_by_id(&ids.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        let mails = self.mails_by_id(&Vec::from_iter(&ids)).await?;
         if ids.iter().any(|id| mails.iter().all(|mail| mail.id != *id)) {
             let delete = sqlx::query("DELETE FROM api_requests WHERE name = $1").bind(request_key);
             self.database.execute(delete).await?;

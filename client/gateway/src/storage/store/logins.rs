@@ -4,6 +4,7 @@ use fairpost::Timestamp;
 use sqlx::Row as _;
 
 use super::{Result, Store, millis};
+use crate::model::PickupLink;
 
 /// Only this many of a link's newest logins are kept.
 const MAX_PER_LINK: i64 = 20;
@@ -12,7 +13,7 @@ impl Store {
     pub(crate) async fn add_login(
         &self,
         digest: &str,
-        link: &str,
+        link: &PickupLink,
         expires_at: Timestamp,
         content: &[u8],
     ) -> Result<()> {
@@ -26,7 +27,7 @@ impl Store {
     }
 
     /// The link and content of a login that has not expired.
-    pub(crate) async fn login(&self, digest: &str, now: Timestamp) -> Result<Option<(String, Vec<u8>)>> {
+    pub(crate) async fn login(&self, digest: &str, now: Timestamp) -> Result<Option<(PickupLink, Vec<u8>)>> {
         let query = sqlx::query("SELECT link, content FROM pickup_logins WHERE digest = $1 AND ends > $2");
         let row = self.database.fetch_optional(query.bind(digest).bind(millis(now))).await?;
         row.map(|row| Ok((row.try_get("link")?, self.decrypt(&row.try_get::<Vec<u8>, _>("content")?)?)))

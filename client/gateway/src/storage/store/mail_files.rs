@@ -1,6 +1,7 @@
 //! The only way to a mail's files from outside the storage layer. Each call asks the mail's [`Custody`].
 
 use super::Store;
+use crate::model::Exchange;
 use crate::model::custody::{Custody, Item, MailFile, Reader};
 use crate::storage::files::{EncryptingWriter, SpooledBuffer};
 
@@ -8,17 +9,17 @@ use crate::storage::files::{EncryptingWriter, SpooledBuffer};
 #[derive(Clone)]
 pub(crate) struct MailFiles {
     store: Store,
-    exchange: String,
+    exchange: Exchange,
     custody: Custody,
     reader: Reader,
 }
 
 impl MailFiles {
-    pub(super) fn new(store: &Store, exchange: &str, custody: Custody, reader: Reader) -> Self {
+    pub(super) fn new(store: &Store, exchange: &Exchange, custody: Custody, reader: Reader) -> Self {
         Self { store: store.clone(), exchange: exchange.to_owned(), custody, reader }
     }
 
-    pub(crate) fn exchange(&self) -> &str {
+    pub(crate) fn exchange(&self) -> &Exchange {
         &self.exchange
     }
 
@@ -79,11 +80,11 @@ impl MailFiles {
 /// The files of a submission that has no row yet. Only their writer has this, so nobody else can discard them.
 #[must_use = "the files stay behind unless their mail is stored, or they are discarded"]
 pub(crate) struct SubmittedFiles {
-    exchange: String,
+    exchange: Exchange,
 }
 
 impl Store {
-    pub(crate) async fn mail_files(&self, exchange: &str, reader: Reader) -> sqlx::Result<MailFiles> {
+    pub(crate) async fn mail_files(&self, exchange: &Exchange, reader: Reader) -> sqlx::Result<MailFiles> {
         let mut custody = self.database.custody(exchange).await?;
         if reader == Reader::RecipientExport
             && let Some(page) = &mut custody.page
@@ -95,7 +96,7 @@ impl Store {
     }
 
     /// Whether the sealed mail is missing or damaged. That discloses nothing, so it costs no query.
-    pub(crate) async fn lacks_sealed_file(&self, exchange: &str) -> anyhow::Result<bool> {
+    pub(crate) async fn lacks_sealed_file(&self, exchange: &Exchange) -> anyhow::Result<bool> {
         Ok(self.files.read_usable(&MailFile::Sealed.name(exchange)).await?.is_none())
     }
 
@@ -112,7 +113,7 @@ impl Store {
     /// Stores the files of a mail that has just been sealed. If that fails, nothing remains of the submission.
     pub(crate) async fn put_submission(
         &self,
-        exchange: &str,
+        exchange: &Exchange,
         sealed: EncryptingWriter,
         opening: Option<EncryptingWriter>,
     ) -> anyhow::Result<SubmittedFiles> {
@@ -140,12 +141,15 @@ impl Store {
             anyhow::Ok(self.free_quota(&exchange).await?)
         };
         if let Err(error) = discard.await {
-            tracing::warn!(exchange, "cannot remove all traces of a failed submission: {error:#}");
+            tracing::warn!(
+                exchange = exchange.as_str(),
+                "cannot remove all traces of a failed submission: {error:#}"
+            );
         }
     }
 
     /// Stores another provider's sealed mail, unless it has been erased. Its row follows.
-    pub(crate) async fn put_inbound(&self, exchange: &str, sealed: SpooledBuffer) -> anyhow::Result<()> {
+    pub(crate) async fn put_inbound(&self, exchange: &Exchange, sealed: SpooledBuffer) -> anyhow::Result<()> {
         match self.database.custody(exchange).await?.is_erased {
             true => Ok(()),
             false => self.files.put(&MailFile::Sealed.name(exchange), sealed).await,

@@ -2,15 +2,16 @@
 
 use fairpost::Timestamp;
 
+use super::purge::keyed;
 use super::{Result, Store, millis, read_count};
-use crate::model::MAX_CONCURRENT_MAIL_BYTES;
+use crate::model::{Exchange, MAX_CONCURRENT_MAIL_BYTES};
 
 pub(super) const DELETE_SIZE_SQL: &str = "DELETE FROM mail_sizes WHERE exchange = $1";
 /// No submission takes this long to store its files.
 const ABANDONED_AFTER_MILLIS: i64 = 6 * 3_600_000;
 
 impl Store {
-    pub(crate) async fn count_mail_size(&self, exchange: &str, domain: &str, bytes: u64) -> Result<()> {
+    pub(crate) async fn count_mail_size(&self, exchange: &Exchange, domain: &str, bytes: u64) -> Result<()> {
         let query =
             sqlx::query("INSERT INTO mail_sizes (exchange, domain, bytes, created) VALUES ($1, $2, $3, $4)");
         let query = query.bind(exchange).bind(domain).bind(i64::try_from(bytes).unwrap_or(i64::MAX));
@@ -24,13 +25,13 @@ impl Store {
     }
 
     /// Whether a customer has submitted this mail with more than [`MAX_CONCURRENT_MAIL_BYTES`].
-    pub(crate) async fn is_large_mail(&self, exchange: &str) -> sqlx::Result<bool> {
+    pub(crate) async fn is_large_mail(&self, exchange: &Exchange) -> sqlx::Result<bool> {
         let query = sqlx::query("SELECT 1 FROM mail_sizes WHERE exchange = $1 AND bytes > $2");
         let query = query.bind(exchange).bind(MAX_CONCURRENT_MAIL_BYTES.cast_signed());
         Ok(self.database.fetch_optional(query).await?.is_some())
     }
 
-    pub(crate) async fn free_quota(&self, exchange: &str) -> Result<()> {
+    pub(crate) async fn free_quota(&self, exchange: &Exchange) -> Result<()> {
         self.database.commit_statement(sqlx::query(DELETE_SIZE_SQL).bind(exchange.to_owned())).await
     }
 
@@ -40,10 +41,8 @@ impl Store {
             .next_orphaned_exchanges("mail_sizes", "created", millis(now) - ABANDONED_AFTER_MILLIS)
             .await?
         {
-            self.execute_in_transaction(
-                exchanges.into_iter().map(|exchange| (DELETE_SIZE_SQL, exchange)).collect(),
-            )
-            .await?;
+            self.execute_queries(exchanges.iter().map(|exchange| keyed(DELETE_SIZE_SQL, exchange)).collect())
+                .await?;
         }
         Ok(())
     }

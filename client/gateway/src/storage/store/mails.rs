@@ -15,7 +15,10 @@ use super::{
     protocol, tasks, time, usage,
 };
 use crate::model::mail_state::LACKS_VERDICT;
-use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, TimelineEventKind, domain};
+use crate::model::{
+    Exchange, Mail, MailAction, MailForPickup, MailId, MailOptions, SecondFactor, Stage, Task,
+    TimelineEventKind, domain,
+};
 
 /// Why a mail's rows could not be added.
 #[derive(Debug)]
@@ -87,7 +90,7 @@ impl Store {
                     let now = fairpost::now();
                     let mut scheduled_tasks: Vec<_> = tasks.into_iter().map(|task| (task, now)).collect();
                     for (number, delay) in mail.options.reminders.iter().enumerate() {
-                        let remind = Task::Remind { mail: mail.id.clone(), number };
+                        let remind = MailAction::Remind { number }.on(&mail.id);
                         scheduled_tasks.push((remind, mail.created.plus(delay.span())));
                     }
                     tasks::schedule(connection, &scheduled_tasks).await?;
@@ -105,8 +108,8 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub(crate) async fn mail(&self, id: &str) -> sqlx::Result<Option<Mail>> {
-        self.mail_where(select!(mails, "WHERE id = $1"), id).await
+    pub(crate) async fn mail(&self, id: &MailId) -> sqlx::Result<Option<Mail>> {
+        self.mail_where(select!(mails, "WHERE id = $1"), id.as_str()).await
     }
 
     /// The mails with these ids, in no order.
@@ -114,7 +117,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub(crate) async fn mails_by_id(&self, ids: &[&str]) -> sqlx::Result<Vec<Mail>> {
+    pub(crate) async fn mails_by_id(&self, ids: &[&MailId]) -> sqlx::Result<Vec<Mail>> {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
@@ -141,8 +144,8 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub(crate) async fn mail_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<Mail>> {
-        self.mail_where(select!(mails, "WHERE exchange = $1"), exchange).await
+    pub(crate) async fn mail_by_exchange(&self, exchange: &Exchange) -> sqlx::Result<Option<Mail>> {
+        self.mail_where(select!(mails, "WHERE exchange = $1"), exchange.as_str()).await
     }
 
     async fn mail_where(&self, query: &'static str, value: &str) -> sqlx::Result<Option<Mail>> {
@@ -155,7 +158,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub(crate) async fn mark_undeliverable(&self, id: &str, reason: &str) -> sqlx::Result<bool> {
+    pub(crate) async fn mark_undeliverable(&self, id: &MailId, reason: &str) -> sqlx::Result<bool> {
         let update =
             format!("UPDATE mails SET bounce = $2 WHERE id = $1 AND {LACKS_VERDICT} RETURNING exchange");
         let (id, reason) = (id.to_owned(), reason.to_owned());
@@ -165,13 +168,13 @@ impl Store {
                 let Some(row) = update.fetch_optional(&mut *connection).await? else { return Ok(false) };
                 evidence::insert_timeline_entry(
                     connection,
-                    row.try_get("exchange")?,
+                    &row.try_get("exchange")?,
                     TimelineEventKind::Bounced,
                     &reason,
                     fairpost::now(),
                 )
                 .await?;
-                tasks::insert(connection, &[Task::Withdraw { mail: id }], fairpost::now()).await?;
+                tasks::insert(connection, &[MailAction::Withdraw.on(&id)], fairpost::now()).await?;
                 Ok(true)
             })
         });
@@ -272,7 +275,7 @@ pub(super) fn reference_hash(reference: &str) -> String {
 /// is already at that stage or at a final one.
 pub(super) async fn advance_stage(
     connection: &mut AnyConnection,
-    id: &str,
+    id: &MailId,
     stage: Stage,
     at: Option<Timestamp>,
 ) -> sqlx::Result<Option<Mail>> {

@@ -6,7 +6,7 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::database::Query;
 use super::{Store, address, millis, protocol, tasks, time};
-use crate::model::{MailForPickup, MailOptions, Task, reference};
+use crate::model::{Exchange, ExchangeAction, MailForPickup, MailOptions, PickupLink, reference};
 use crate::storage::encryption_at_rest;
 
 /// The head start of the recipient, who is waiting for the opened mail, over the sender's delivery certificate, which
@@ -31,8 +31,8 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub(crate) async fn delivery(&self, link: &str) -> sqlx::Result<Option<MailForPickup>> {
-        self.delivery_where(select!(deliveries, "WHERE link = $1"), link).await
+    pub(crate) async fn delivery(&self, link: &PickupLink) -> sqlx::Result<Option<MailForPickup>> {
+        self.delivery_where(select!(deliveries, "WHERE link = $1"), link.expose_secret()).await
     }
 
     /// The delivery of this exchange.
@@ -40,8 +40,11 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub(crate) async fn delivery_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<MailForPickup>> {
-        self.delivery_where(select!(deliveries, "WHERE exchange = $1"), exchange).await
+    pub(crate) async fn delivery_by_exchange(
+        &self,
+        exchange: &Exchange,
+    ) -> sqlx::Result<Option<MailForPickup>> {
+        self.delivery_where(select!(deliveries, "WHERE exchange = $1"), exchange.as_str()).await
     }
 
     /// The delivery with this number or exchange, unless several have that number. Its token is not decrypted.
@@ -64,7 +67,7 @@ impl Store {
     }
 
     /// The second factor and the confirmer that a letter has kept from its removed sender.
-    pub(crate) async fn inherited_options(&self, exchange: &str) -> sqlx::Result<MailOptions> {
+    pub(crate) async fn inherited_options(&self, exchange: &Exchange) -> sqlx::Result<MailOptions> {
         let query = sqlx::query("SELECT options FROM deliveries WHERE exchange = $1").bind(exchange);
         self.read_options(&self.database.fetch_optional(query).await?.ok_or(sqlx::Error::RowNotFound)?)
     }
@@ -82,7 +85,7 @@ impl Store {
     /// When the database can't be written.
     pub(crate) async fn keep_identity(
         &self,
-        link: &str,
+        link: &PickupLink,
         replaced: Option<&[u8]>,
         identity: &[u8],
     ) -> sqlx::Result<Option<Vec<u8>>> {
@@ -99,7 +102,12 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub(crate) async fn keep_verdict(&self, link: &str, verdict: u8, token: &[u8]) -> sqlx::Result<()> {
+    pub(crate) async fn keep_verdict(
+        &self,
+        link: &PickupLink,
+        verdict: u8,
+        token: &[u8],
+    ) -> sqlx::Result<()> {
         let query = "UPDATE deliveries SET verdict = $2, token = $3 WHERE link = $1 RETURNING exchange";
         let query =
             sqlx::query(query).bind(link.to_owned()).bind(i64::from(verdict)).bind(self.encrypt(token)?);
@@ -107,11 +115,14 @@ impl Store {
         let change = self.database.transact(move |connection| {
             Box::pin(async move {
                 if let Some(row) = query.fetch_optional(&mut *connection).await? {
-                    tasks::schedule_poll(connection, row.try_get("exchange")?, now.plus(CERTIFICATE_DELAY))
+                    tasks::schedule_poll(connection, &row.try_get("exchange")?, now.plus(CERTIFICATE_DELAY))
                         .await?;
-                    tasks::wake_register(connection, row.try_get("exchange")?).await?;
-                    tasks::remove(connection, &Task::NotifyUnfinished { exchange: row.try_get("exchange")? })
-                        .await?;
+                    tasks::wake_register(connection, &row.try_get("exchange")?).await?;
+                    tasks::remove(
+                        connection,
+                        &ExchangeAction::NotifyUnfinished.on(&row.try_get("exchange")?),
+                    )
+                    .await?;
                 }
                 Ok(())
             })
@@ -124,7 +135,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub(crate) async fn poll_exchange_now(&self, exchange: &str) -> sqlx::Result<()> {
+    pub(crate) async fn poll_exchange_now(&self, exchange: &Exchange) -> sqlx::Result<()> {
         let exchange = exchange.to_owned();
         let now = fairpost::now();
         let change = self.database.transact(move |connection| {

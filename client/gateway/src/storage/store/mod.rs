@@ -40,6 +40,7 @@ mod group_commit;
 pub(crate) mod heartbeats;
 mod holds;
 pub(crate) mod idempotent_requests;
+mod ids;
 pub mod journal;
 mod key_directories;
 mod logins;
@@ -161,13 +162,6 @@ impl Store {
 
     fn wake_task_runner(&self) {
         self.task_added.send_replace(());
-    }
-
-    /// Runs statements with one parameter each, in one transaction.
-    async fn execute_in_transaction(&self, statements: Vec<(&'static str, String)>) -> anyhow::Result<()> {
-        Ok(self
-            .execute_queries(statements.into_iter().map(|(text, key)| sqlx::query(text).bind(key)).collect())
-            .await?)
     }
 
     /// Runs statements in one transaction.

@@ -5,19 +5,19 @@ use sqlx::Row as _;
 
 use super::{Result, Store};
 use crate::model::mail_state::LACKS_VERDICT;
-use crate::model::{Stage, Task};
+use crate::model::{MailAction, MailId, Stage, Task};
 
 impl Store {
     /// The tasks that report a final stage to those who get a copy, and a withdrawal to the recipient.
-    pub(super) async fn notice_tasks(&self, id: &str, stage: Stage) -> Result<Vec<Task>> {
+    pub(super) async fn notice_tasks(&self, id: &MailId, stage: Stage) -> Result<Vec<Task>> {
         let Some(mail) = self.mail(id).await? else { return Ok(Vec::new()) };
-        let copies = (0..mail.copy_to().len()).map(|number| Task::NotifyCopy { mail: id.to_owned(), number });
+        let copies = (0..mail.copy_to().len()).map(|number| MailAction::NotifyCopy { number }.on(id));
         let has_notice = stage == Stage::Withdrawn && mail.options.withdrawal_notice.is_some();
-        Ok(copies.chain(has_notice.then(|| Task::NotifyWithdrawal { mail: id.to_owned() })).collect())
+        Ok(copies.chain(has_notice.then(|| MailAction::NotifyWithdrawal.on(id))).collect())
     }
 
     /// Notes that the recipient of an open mail is to be told if it is withdrawn.
-    pub(crate) async fn set_withdrawal_notice(&self, id: &str, reason: &str) -> Result<()> {
+    pub(crate) async fn set_withdrawal_notice(&self, id: &MailId, reason: &str) -> Result<()> {
         let query = sqlx::query("SELECT options FROM mails WHERE id = $1").bind(id);
         let Some(row) = self.database.fetch_optional(query).await? else { return Ok(()) };
         // Parse the options as plain JSON, so that a newer version's fields are preserved.

@@ -19,7 +19,7 @@ use super::mail_files::MailFiles;
 use super::purge::Occasion;
 use crate::common::concurrently;
 use crate::model::custody::{Custody, MailFile, Reader, Term};
-use crate::model::{AddressOrDomain, Mail};
+use crate::model::{AddressOrDomain, Exchange, Mail};
 use crate::storage::files::SpooledBuffer;
 
 /// The files that can have a letter. Unlike the evidence, these don't pile up for years.
@@ -31,7 +31,7 @@ const MAX_HEADER_BYTES: u64 = 1 << 20;
 /// The files of an exchange that the database does not know.
 #[derive(Clone, Debug, Serialize)]
 pub struct Orphan {
-    pub exchange: String,
+    pub exchange: Exchange,
     /// `None` if no file tells.
     pub from: Option<String>,
     pub to: Option<String>,
@@ -45,7 +45,7 @@ pub struct Orphan {
 impl Orphan {
     /// The file that records that the sender has been told of the loss. It outlives an erasure, so it names no mail.
     pub(crate) fn notified_marker(&self) -> String {
-        format!("notified/{}", hex::encode(Sha256::digest(&self.exchange)))
+        format!("notified/{}", hex::encode(Sha256::digest(self.exchange.as_str())))
     }
 }
 
@@ -72,7 +72,7 @@ impl Store {
     }
 
     async fn orphans_among(&self, kinds: &[MailFile]) -> anyhow::Result<Vec<Orphan>> {
-        let mut files_by_exchange = BTreeMap::<String, Vec<MailFile>>::new();
+        let mut files_by_exchange = BTreeMap::<Exchange, Vec<MailFile>>::new();
         for kind in kinds.iter().rev() {
             let listing =
                 self.files.list_where(kind.directory(), |page| self.exchanges_without_row(*kind, page));
@@ -86,7 +86,7 @@ impl Store {
         Ok(orphans.into_iter().flatten().collect())
     }
 
-    async fn read_orphan(&self, exchange: &str, files: &[MailFile]) -> anyhow::Result<Option<Orphan>> {
+    async fn read_orphan(&self, exchange: &Exchange, files: &[MailFile]) -> anyhow::Result<Option<Orphan>> {
         let mut orphan = Orphan {
             exchange: exchange.to_owned(),
             from: None,
@@ -104,7 +104,7 @@ impl Store {
             }
         }
         // Check again, since a concurrent submission stores its files before its row.
-        Ok(self.known_exchanges(&[exchange]).await?.is_empty().then_some(orphan))
+        Ok(self.known_exchanges(std::slice::from_ref(exchange)).await?.is_empty().then_some(orphan))
     }
 
     /// The orphans that removing these users deletes. Another customer's mail to them is that customer's.
@@ -138,7 +138,7 @@ impl Store {
         let may_be = |party: &Option<String>, address: &Address| {
             party.as_ref().is_none_or(|party| party.eq_ignore_ascii_case(address.as_str()))
         };
-        let digests = async |exchange: &str| {
+        let digests = async |exchange: &Exchange| {
             let opening = self.files.read_intact(&MailFile::Opening.name(exchange)).await?;
             anyhow::Ok(spawn_blocking(|| opening.map(LetterDigests::of).transpose()).await??)
         };
@@ -201,24 +201,24 @@ impl Store {
         self.files.put(&orphan.notified_marker(), Vec::new()).await
     }
 
-    async fn exchanges_without_row(&self, kind: MailFile, names: Vec<String>) -> anyhow::Result<Vec<String>> {
+    async fn exchanges_without_row(
+        &self,
+        kind: MailFile,
+        names: Vec<String>,
+    ) -> anyhow::Result<Vec<Exchange>> {
         let exchanges: Vec<_> = names.iter().filter_map(|name| kind.exchange_of(name)).collect();
         let known_exchanges = self.known_exchanges(&exchanges).await?;
-        Ok(exchanges
-            .into_iter()
-            .filter(|exchange| !known_exchanges.contains(*exchange))
-            .map(str::to_owned)
-            .collect())
+        Ok(exchanges.into_iter().filter(|exchange| !known_exchanges.contains(exchange)).collect())
     }
 
-    async fn known_exchanges(&self, exchanges: &[&str]) -> sqlx::Result<HashSet<String>> {
+    async fn known_exchanges(&self, exchanges: &[Exchange]) -> sqlx::Result<HashSet<Exchange>> {
         if exchanges.is_empty() {
             return Ok(HashSet::new());
         }
         let placeholders = super::placeholders(exchanges.len());
         let select = |table| format!("SELECT exchange FROM {table} WHERE exchange IN ({placeholders})");
         let query = sqlx::query(AssertSqlSafe(super::custody::TABLES_OF_MAILS.map(select).join(" UNION ")));
-        let query = exchanges.iter().fold(query, |query, exchange| query.bind(*exchange));
+        let query = exchanges.iter().fold(query, |query, exchange| query.bind(exchange));
         self.database.fetch_all(query).await?.iter().map(|row| row.try_get("exchange")).collect()
     }
 }

@@ -10,8 +10,7 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::database::{POSTGRES_NOW, Query, database_now};
 use super::{Result, Store, millis, read_count, time};
-use crate::model::task::family;
-use crate::model::{MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord};
+use crate::model::{Exchange, MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord, TaskKind};
 
 const MAX_REASON_CHARS: usize = 150;
 /// The mails that were open during a record's period, and have ended since. `+ 0` keeps the planner away from the
@@ -161,7 +160,7 @@ impl Store {
     }
 
     /// Whether a certificate of this time may lack one of the mail's outages, its end or its correction.
-    pub(crate) async fn has_outage_since(&self, exchange: &str, since: Timestamp) -> Result<bool> {
+    pub(crate) async fn has_outage_since(&self, exchange: &Exchange, since: Timestamp) -> Result<bool> {
         let Some(last_outage_end) =
             self.outages_of(exchange).await?.iter().map(|(_, outage)| outage.ended).max()
         else {
@@ -174,7 +173,7 @@ impl Store {
     }
 
     /// The outages during which a customer's mail was open, as its certificate states them.
-    pub(crate) async fn outages_of(&self, exchange: &str) -> Result<Vec<(OutageKind, Outage)>> {
+    pub(crate) async fn outages_of(&self, exchange: &Exchange) -> Result<Vec<(OutageKind, Outage)>> {
         let query = format!(
             "SELECT known.* FROM mails, {} WHERE exchange = $2 AND ended > created AND began < expires \
              AND began < COALESCE(decided, expires) AND known.cluster IN ('', mails.cluster)",
@@ -248,7 +247,7 @@ async fn queue_reissues(
 ) -> Result<u64> {
     let insert = format!(
         "INSERT INTO tasks (name, due, tries) SELECT {}, $5, 0 {FROM_AFFECTED_MAILS} ON CONFLICT DO NOTHING",
-        family::REISSUE.name_sql(&["id", "$4"])
+        TaskKind::Reissue.name_sql(&["id", "$4"])
     );
     let insert = query_with_period(record, AssertSqlSafe(insert.as_str()))
         .bind(now.millis().to_string())

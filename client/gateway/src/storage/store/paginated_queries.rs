@@ -8,7 +8,7 @@ use super::closed_accounts::Tenure;
 use super::columns::MAIL_COLUMNS;
 use super::mails::reference_hash;
 use super::{Result, Store, decode_error, millis, time};
-use crate::model::{AddressOrDomain, EventTopic, Mail, Stage, reference};
+use crate::model::{AddressOrDomain, EventTopic, Mail, MailId, Stage, reference};
 
 /// A pagination cursor: the time in milliseconds and the id of the last item of the previous page.
 pub(crate) type Cursor = (i64, String);
@@ -39,7 +39,7 @@ pub struct MailFilter {
 /// One way in which a mail can match a filter. A query for each lets all of them follow an index.
 #[derive(Default)]
 struct Lookup {
-    id: Option<String>,
+    id: Option<MailId>,
     reference_hash: Option<String>,
     /// Search terms that must all match, not hashed yet.
     search_terms: Vec<String>,
@@ -47,7 +47,7 @@ struct Lookup {
 
 /// An event as it is stored.
 pub(crate) struct EventRecord {
-    pub(crate) mail: String,
+    pub(crate) mail: MailId,
     pub(crate) topic: EventTopic,
     pub(crate) created: Timestamp,
 }
@@ -104,7 +104,7 @@ impl Store {
     }
 
     /// The ids of the mails with this number, whoever sent them; none if that is not a mail's number.
-    pub(crate) async fn ids_by_number(&self, search_text: &str) -> Result<Vec<String>> {
+    pub(crate) async fn ids_by_number(&self, search_text: &str) -> Result<Vec<MailId>> {
         let Some(digits) = reference::read_number(search_text) else { return Ok(Vec::new()) };
         let query = sqlx::query("SELECT id FROM mails WHERE exchange BETWEEN $1 AND $2");
         let query = query.bind(format!("{digits:0<64}")).bind(format!("{digits:f<64}"));
@@ -141,7 +141,7 @@ impl Store {
                 "lower(recipient)",
                 filter.recipient.as_ref().map(|address| address.as_str().to_ascii_lowercase()),
             ),
-            ("id", lookup.id),
+            ("id", lookup.id.as_ref().map(MailId::to_string)),
             ("reference_hash", lookup.reference_hash),
             ("term", search_terms.first().cloned()),
         ];
@@ -199,7 +199,7 @@ impl Store {
         &self,
         owner: &AddressOrDomain,
         topic: Option<&str>,
-        mail: Option<String>,
+        mail: Option<&MailId>,
         after: Option<Cursor>,
         limit: u32,
     ) -> Result<Vec<EventRecord>> {
@@ -228,7 +228,7 @@ fn stored_address_part(part: &str) -> String {
 pub(super) fn event_conditions(
     owner: &AddressOrDomain,
     topic: Option<&str>,
-    mail: Option<String>,
+    mail: Option<&MailId>,
     first_index: usize,
 ) -> (String, Vec<String>) {
     // No index serves an expression. SQLite would prefer the owner's, which has the list's order, to the mail's.
@@ -237,7 +237,7 @@ pub(super) fn event_conditions(
     let conditions = [
         (owner_column.as_str(), Some(owner.to_string().to_ascii_lowercase())),
         (if topic == Some("report") { "substr(stage, 1, 6)" } else { "stage" }, topic.map(str::to_owned)),
-        ("mail", mail),
+        ("mail", mail.map(MailId::to_string)),
     ];
     let (clause, values) = equalities(conditions, first_index);
     // A former owner's open mails still have events.
@@ -269,6 +269,7 @@ fn equalities<const N: usize>(
 mod tests {
 
     use super::*;
+    use crate::model::MailId;
     use crate::testing::{Provider, address};
 
     #[tokio::test]
@@ -280,7 +281,7 @@ mod tests {
         ];
         let lists = ["created <= 9 ORDER BY created DESC", "feed_number > 0 ORDER BY feed_number"];
         for (owner, list) in owners.iter().flat_map(|owner| lists.map(|list| (owner, list))) {
-            for (mail, index) in [(Some("id".to_owned()), "(mail=?)"), (None, "api_events_by_")] {
+            for (mail, index) in [(Some(&MailId::new("id")), "(mail=?)"), (None, "api_events_by_")] {
                 let (clause, values) = event_conditions(owner, None, mail, 1);
                 let query =
                     format!("EXPLAIN QUERY PLAN SELECT stage FROM api_events WHERE 1 = 1{clause} AND {list}");

@@ -8,7 +8,7 @@ use sqlx::Row as _;
 use super::closed_accounts::{Tenure, in_domain_sql};
 use super::custody::Candidates;
 use super::disabled_links::is_answerable_sql;
-use super::purge::Occasion;
+use super::purge::{Occasion, all_keyed};
 use super::received::is_received_by_sql;
 use super::{Result, Store, read_count, usage};
 use crate::common::concurrently;
@@ -221,7 +221,7 @@ impl Store {
             .await?;
         let numbers: Vec<_> = rows
             .iter()
-            .map(|row| row.try_get("exchange").map(reference::mail_number))
+            .map(|row| row.try_get("exchange").map(|exchange| reference::mail_number(&exchange).to_owned()))
             .collect::<Result<_>>()?;
         anyhow::ensure!(
             numbers.is_empty(),
@@ -265,10 +265,7 @@ impl Store {
                 "DELETE FROM api_webhooks WHERE lower(owner) = $1",
                 "DELETE FROM api_requests WHERE lower(substr(name, 1, length($1) + 1)) = $1 || ' '",
             ];
-            self.execute_in_transaction(
-                revocations.map(|statement| (statement, address_or_domain.clone())).into(),
-            )
-            .await?;
+            self.execute_queries(all_keyed(revocations, address_or_domain)).await?;
             self.erase_mailings(address).await?;
             self.remove_draft_files_by("address", address_or_domain).await?;
         }
@@ -294,7 +291,7 @@ impl Store {
             )
             .await?;
         concurrently::try_map(&rows, |row| async move {
-            let exchange: &str = row.try_get("exchange")?;
+            let exchange = &row.try_get("exchange")?;
             if row.try_get::<i64, _>("is_open")? == 1
                 && let Some(mail) = self.mail_by_exchange(exchange).await?
             {
@@ -314,7 +311,7 @@ impl Store {
             )
             .await?;
         concurrently::try_map(&rows, |row| async move {
-            self.purge(row.try_get("exchange")?, Occasion::RecipientRemoved).await
+            self.purge(&row.try_get("exchange")?, Occasion::RecipientRemoved).await
         })
         .await?;
         // A hold that was placed meanwhile has kept its mail.

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::task_order::CLEAR_QUEUE_POSITION_SQL;
 use super::{Error, Result, Store, millis, pad_to_power_of_two, placeholders, time};
-use crate::model::{Mail, Task, TimelineEventKind};
+use crate::model::{Mail, MailId, Task, TimelineEventKind};
 
 /// How long a statement waits for further polls.
 const BATCHING_DELAY: Duration = Duration::from_millis(10);
@@ -32,7 +32,7 @@ pub(crate) struct PollState {
 
 #[derive(Default)]
 pub(super) struct PollBatches {
-    reads: Batch<String, Option<AnyRow>>,
+    reads: Batch<MailId, Option<AnyRow>>,
     writes: Batch<(String, i64), ()>,
 }
 
@@ -56,7 +56,7 @@ impl Store {
 
     /// Reads the poll states of several mails at once. `unsigned` is a mail's protocol, unless a signing identity is
     /// stored for its pickup page.
-    async fn read_poll_states(&self, ids: Vec<String>) -> Result<Vec<Option<AnyRow>>> {
+    async fn read_poll_states(&self, ids: Vec<MailId>) -> Result<Vec<Option<AnyRow>>> {
         let of_delivery = "FROM deliveries WHERE exchange = mails.exchange";
         let query = format!(
             "SELECT id, (SELECT header FROM sealed_headers WHERE exchange = mails.exchange) AS header, \
@@ -71,8 +71,8 @@ impl Store {
         let query = pad_to_power_of_two(&ids)
             .fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, id| query.bind(id));
         let rows = self.database.fetch_all(query).await?;
-        let find = |id: &String| {
-            rows.iter().find(|row| row.try_get::<&str, _>("id").is_ok_and(|row_id| row_id == id))
+        let find = |id: &MailId| {
+            rows.iter().find(|row| row.try_get::<&str, _>("id").is_ok_and(|row_id| row_id == id.as_str()))
         };
         Ok(ids.iter().map(|id| find(id).cloned()).collect())
     }

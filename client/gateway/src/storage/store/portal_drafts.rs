@@ -17,7 +17,7 @@ use super::database::Query;
 use super::{Database, Result, Store, address, millis, read_count, time};
 use crate::common::concurrently;
 pub(crate) use crate::model::mailing::StoredFile as DraftFile;
-use crate::model::{SecondFactor, domain, random_id};
+use crate::model::{Exchange, MailId, MailingId, SecondFactor, domain, random_id};
 use crate::storage::files::{EncryptingWriter, SpooledBuffer};
 
 const DRAFT_RETENTION: Span = Span::from_seconds(30 * 86_400);
@@ -72,12 +72,12 @@ pub(crate) struct Progress {
     /// The mails' Date in milliseconds, so that a retry composes the same bytes.
     pub(crate) date: u64,
     /// The ids of the mails.
-    pub(crate) mails: Vec<String>,
+    pub(crate) mails: Vec<MailId>,
     /// The revision that was tried last, and the field and message of its failure.
     pub(crate) revision: u64,
     pub(crate) problems: Vec<(String, String)>,
     /// The id of the mailing that it has become.
-    pub(crate) mailing: Option<String>,
+    pub(crate) mailing: Option<MailingId>,
     /// Set while the draft is an unsent copy. An older gateway's form would drop it from the fields.
     pub(crate) original: Option<Original>,
 }
@@ -86,7 +86,7 @@ pub(crate) struct Progress {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Original {
-    pub(crate) exchange: String,
+    pub(crate) exchange: Exchange,
     pub(crate) recipient: String,
     pub(crate) recipient_name: String,
     pub(crate) reference: Option<String>,
@@ -177,12 +177,12 @@ impl Store {
     }
 
     /// Discards the drafts that were copied from this mail. One that is being sent stays.
-    pub(crate) async fn discard_copies_of(&self, exchange: &str) -> anyhow::Result<()> {
+    pub(crate) async fn discard_copies_of(&self, exchange: &Exchange) -> anyhow::Result<()> {
         // The original is named only in the encrypted progress.
         let query = sqlx::query(select!(portal_drafts, "WHERE sent = 0 AND progress IS NOT NULL"));
         for row in self.database.fetch_with_scan_timeout(query).await? {
             let draft = self.read_draft(&row)?;
-            if draft.progress.original.as_ref().is_some_and(|original| original.exchange == exchange) {
+            if draft.progress.original.as_ref().is_some_and(|original| original.exchange == *exchange) {
                 self.discard_draft(&draft).await?;
             }
         }

@@ -70,7 +70,7 @@ impl Store {
         // Only local files can have a wrong owner or mode, so remote ones (`are_far`) are not tested.
         let mut is_readable = self.files.are_far();
         for row in newest.context("the database can't be read")? {
-            let name = MailFile::Sealed.name(row.try_get("exchange")?);
+            let name = MailFile::Sealed.name(&row.try_get("exchange")?);
             let subject: Option<Vec<u8>> = row.try_get("encrypted_subject")?;
             // If neither the row nor the file can be decrypted, the cause is a wrong key and not damage.
             if subject.is_some_and(|subject| self.decrypt(&subject).is_err())
@@ -145,7 +145,7 @@ impl Store {
             for row in
                 self.database.fetch_all(sqlx::query(sqlx::AssertSqlSafe(query)).bind(SAMPLE_SIZE)).await?
             {
-                let exchange: &str = row.try_get("exchange")?;
+                let exchange = &row.try_get("exchange")?;
                 let is_archived = matches!(row.try_get::<i64, _>("archived"), Ok(1));
                 names.insert(if is_archived { MailFile::Proof } else { MailFile::Sealed }.name(exchange));
             }

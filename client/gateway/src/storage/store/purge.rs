@@ -3,13 +3,14 @@
 //! Files are deleted before rows, so that an interrupted deletion is found again (`tests::custody`).
 
 use fairpost::{Timestamp, Verdict};
+use sqlx::{Any, Encode, Type};
 
 use super::custody::Candidates;
 use super::database::Query;
 use super::{Store, mail_sizes, mailings, millis, references};
 use crate::common::concurrently;
 use crate::model::custody::{Custody, Item, MailFile, MailRows, Periods};
-use crate::model::{EventTopic, Mail, MailOptions, ReceivedTopic, Stage};
+use crate::model::{EventTopic, Exchange, Mail, MailOptions, ReceivedTopic, Stage};
 use crate::storage::certificates;
 
 /// Why a mail is purged. `keeps_reference` preserves the fields by which an archived mail is searched.
@@ -53,7 +54,7 @@ impl Occasion {
 
 impl Store {
     /// Returns how many parties have lost their content or their record.
-    pub(crate) async fn purge(&self, exchange: &str, occasion: Occasion) -> anyhow::Result<usize> {
+    pub(crate) async fn purge(&self, exchange: &Exchange, occasion: Occasion) -> anyhow::Result<usize> {
         // The facts are read now, since a hold may have been placed after the caller selected the mail.
         let custody = self.database.custody(exchange).await?;
         let deletes = |rows: MailRows| !occasion.spares(&custody, rows);
@@ -114,7 +115,7 @@ impl Store {
     /// Deletes the files that nobody keeps. Returns whether the opening is among them.
     pub(super) async fn purge_files(
         &self,
-        exchange: &str,
+        exchange: &Exchange,
         custody: &Custody,
         occasion: Occasion,
     ) -> anyhow::Result<bool> {
@@ -132,7 +133,7 @@ impl Store {
         Ok(deletes(MailFile::Opening))
     }
 
-    async fn certificate_embeds_opening(&self, exchange: &str) -> anyhow::Result<bool> {
+    async fn certificate_embeds_opening(&self, exchange: &Exchange) -> anyhow::Result<bool> {
         let Some(pdf) = self.files.read_intact(&MailFile::Certificate.name(exchange)).await? else {
             return Ok(false);
         };
@@ -151,11 +152,14 @@ impl Store {
 }
 
 /// A statement with its first parameter.
-pub(super) fn keyed(statement: &'static str, key: &str) -> Query<'static> {
-    sqlx::query(statement).bind(key.to_owned())
+pub(super) fn keyed<'k>(statement: &'static str, key: impl Encode<'k, Any> + Type<Any>) -> Query<'static> {
+    sqlx::query(statement).bind(key)
 }
 
-fn all_keyed<const N: usize>(statements: [&'static str; N], key: &str) -> Vec<Query<'static>> {
+pub(super) fn all_keyed<'k, const N: usize>(
+    statements: [&'static str; N],
+    key: impl Encode<'k, Any> + Type<Any> + Copy,
+) -> Vec<Query<'static>> {
     statements.map(|statement| keyed(statement, key)).into()
 }
 
@@ -163,14 +167,19 @@ fn all_keyed<const N: usize>(statements: [&'static str; N], key: &str) -> Vec<Qu
 const DELETE_CALLS: &str = "DELETE FROM api_calls WHERE event = $1";
 
 /// The statements that delete these rows, if the mail can have them.
-fn deletions(rows: MailRows, exchange: &str, custody: &Custody, mail: Option<&Mail>) -> Vec<Query<'static>> {
+fn deletions(
+    rows: MailRows,
+    exchange: &Exchange,
+    custody: &Custody,
+    mail: Option<&Mail>,
+) -> Vec<Query<'static>> {
     match (rows, mail) {
         (MailRows::Link, _) if custody.page.is_some() => link_deletions(exchange),
         (MailRows::ReceivedLetter, _) if custody.received.is_some() => {
             all_keyed(["UPDATE received_mails SET archived = 1 WHERE exchange = $1"], exchange)
         }
         (MailRows::ReceivedEntry, _) if custody.received.is_some() => {
-            let calls = ReceivedTopic::ALL.map(|topic| keyed(DELETE_CALLS, &topic.event_id(exchange)));
+            let calls = ReceivedTopic::ALL.map(|topic| keyed(DELETE_CALLS, topic.event_id(exchange)));
             calls
                 .into_iter()
                 .chain([keyed("DELETE FROM received_mails WHERE exchange = $1", exchange)])
@@ -184,7 +193,7 @@ fn deletions(rows: MailRows, exchange: &str, custody: &Custody, mail: Option<&Ma
         (MailRows::MailingRow, Some(mail)) => all_keyed(mailings::DELETE_ROW, &mail.id),
         (MailRows::Events, Some(mail)) => {
             let stage_calls = [Stage::Sent, mail.stage]
-                .map(|stage| keyed(DELETE_CALLS, &EventTopic::Stage(stage).event_id(&mail.id)));
+                .map(|stage| keyed(DELETE_CALLS, EventTopic::Stage(stage).event_id(&mail.id)));
             let statements = [
                 "DELETE FROM api_calls WHERE event IN \
                  (SELECT 'evt_' || mail || '_' || stage FROM api_events WHERE mail = $1)",
@@ -221,7 +230,7 @@ fn deletions(rows: MailRows, exchange: &str, custody: &Custody, mail: Option<&Ma
     }
 }
 
-pub(super) fn link_deletions(exchange: &str) -> Vec<Query<'static>> {
+pub(super) fn link_deletions(exchange: &Exchange) -> Vec<Query<'static>> {
     let statements = [
         "DELETE FROM one_time_codes WHERE purpose IN (SELECT link FROM deliveries WHERE exchange = $1)",
         "DELETE FROM one_time_codes WHERE purpose IN (SELECT link || ':factor' FROM deliveries WHERE exchange = $1)",

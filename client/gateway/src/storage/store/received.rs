@@ -9,11 +9,12 @@ use super::BATCH_SIZE;
 use super::closed_accounts::Tenure;
 use super::database::Query;
 use super::paginated_queries::{Cursor, MailFilter, owner_column};
+use super::purge::keyed;
 use super::{Result, Store, address, decode_error, millis, protocol, tasks, time};
 use crate::model::retention::days;
 use crate::model::{
-    AddressOrDomain, LetterHashes, MailForPickup, ReceivedMail, ReceivedStage, ReceivedTopic, Task, domain,
-    reference,
+    AddressOrDomain, Exchange, ExchangeAction, LetterHashes, MailForPickup, ReceivedMail, ReceivedStage,
+    ReceivedTopic, domain, reference,
 };
 
 impl Store {
@@ -22,7 +23,7 @@ impl Store {
         let insert = "INSERT INTO received_mails (exchange, cluster, sender, recipient, domain, language, protocol, \
                       created, expires, is_guarded, kept_until, stage, archived, feed_number) \
                       VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, 'open', 0, 0) ON CONFLICT DO NOTHING";
-        let texts = [&mail.exchange, &mail.cluster, mail.sender.as_str(), mail.recipient.as_str()];
+        let texts = [mail.exchange.as_str(), &mail.cluster, mail.sender.as_str(), mail.recipient.as_str()];
         let texts = texts.into_iter().chain([domain(&mail.recipient), &mail.language]).map(str::to_owned);
         let numbers = [
             i64::from(mail.protocol.code()),
@@ -36,7 +37,7 @@ impl Store {
         let change = self.database.transact(|connection| {
             Box::pin(async move {
                 if insert.execute(&mut *connection).await?.rows_affected() > 0 {
-                    let follow = Task::Receive { exchange: exchange.clone() };
+                    let follow = ExchangeAction::Receive.on(&exchange);
                     tasks::insert(connection, &[follow], fairpost::now()).await?;
                     return queue_call(connection, exchange, ReceivedTopic::Arrived).await;
                 }
@@ -53,7 +54,7 @@ impl Store {
     /// Records the final stage of an open mail, and announces it.
     pub(crate) async fn end_received(
         &self,
-        exchange: &str,
+        exchange: &Exchange,
         stage: ReceivedStage,
         decided_at: Option<Timestamp>,
     ) -> Result<()> {
@@ -73,12 +74,12 @@ impl Store {
         change.await
     }
 
-    pub(crate) async fn received(&self, exchange: &str) -> Result<Option<ReceivedMail>> {
+    pub(crate) async fn received(&self, exchange: &Exchange) -> Result<Option<ReceivedMail>> {
         let query = sqlx::query(select!(received_mails, "WHERE exchange = $1")).bind(exchange);
         Ok(self.fetch_received(query).await?.pop())
     }
 
-    pub(crate) async fn set_letter_hashes(&self, exchange: &str, hashes: &LetterHashes) -> Result<()> {
+    pub(crate) async fn set_letter_hashes(&self, exchange: &Exchange, hashes: &LetterHashes) -> Result<()> {
         let update = sqlx::query("UPDATE received_mails SET hashes = $2 WHERE exchange = $1");
         self.database
             .commit_statement(update.bind(exchange.to_owned()).bind(self.encrypt_json(hashes)?))
@@ -86,7 +87,7 @@ impl Store {
     }
 
     /// The hashes that were stored before an accepted letter was deleted.
-    pub(crate) async fn letter_hashes(&self, exchange: &str) -> Result<Option<LetterHashes>> {
+    pub(crate) async fn letter_hashes(&self, exchange: &Exchange) -> Result<Option<LetterHashes>> {
         let query =
             sqlx::query("SELECT hashes FROM received_mails WHERE exchange = $1 AND hashes IS NOT NULL");
         let row = self.database.fetch_optional(query.bind(exchange)).await?;
@@ -154,15 +155,16 @@ impl Store {
         self.fetch_deliveries(query.bind(BATCH_SIZE)).await
     }
 
-    pub(crate) async fn unchecked_deliveries_of(&self, exchange: &str) -> Result<Vec<MailForPickup>> {
+    pub(crate) async fn unchecked_deliveries_of(&self, exchange: &Exchange) -> Result<Vec<MailForPickup>> {
         let query = sqlx::query(select!(deliveries, "WHERE exchange = $1 AND has_mail = 0"));
         self.fetch_deliveries(query.bind(exchange)).await
     }
 
     pub(crate) async fn mark_deliveries_checked(&self, deliveries: Vec<MailForPickup>) -> anyhow::Result<()> {
         let update = "UPDATE deliveries SET has_mail = 1 WHERE link = $1";
-        self.execute_in_transaction(deliveries.into_iter().map(|delivery| (update, delivery.link)).collect())
-            .await
+        Ok(self
+            .execute_queries(deliveries.iter().map(|delivery| keyed(update, &delivery.link)).collect())
+            .await?)
     }
 
     pub(super) async fn fetch_received(&self, query: Query<'_>) -> Result<Vec<ReceivedMail>> {
@@ -176,12 +178,12 @@ pub(super) fn is_received_by_sql(owner: &AddressOrDomain, tenure: Tenure) -> Str
 }
 
 /// Queues the event, if the recipient or his domain has any webhook.
-async fn queue_call(connection: &mut AnyConnection, exchange: String, topic: ReceivedTopic) -> Result<()> {
+async fn queue_call(connection: &mut AnyConnection, exchange: Exchange, topic: ReceivedTopic) -> Result<()> {
     let insert = "INSERT INTO tasks (name, due, tries) SELECT $2, $3, 0 FROM received_mails WHERE exchange = $1 \
                   AND EXISTS (SELECT 1 FROM api_webhooks WHERE lower(owner) IN (lower(recipient), domain)) \
                   ON CONFLICT DO NOTHING";
     let insert =
-        sqlx::query(insert).bind(exchange.clone()).bind(Task::CallReceived { exchange, topic }.name());
+        sqlx::query(insert).bind(&exchange).bind(ExchangeAction::CallReceived { topic }.on(&exchange).name());
     insert.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 

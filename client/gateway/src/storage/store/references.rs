@@ -17,7 +17,7 @@ use super::BATCH_SIZE;
 use super::columns::MAIL_COLUMNS;
 use super::database::Query;
 use super::{Result, Store, decode_error, millis};
-use crate::model::{Mail, MailOptions, domain, random_id, reference};
+use crate::model::{Mail, MailId, MailOptions, domain, random_id, reference};
 
 pub(super) const DELETE_TERMS_SQL: &str = "DELETE FROM reference_terms WHERE mail = $1";
 /// Bounds how long indexing an archive again delays the next cleanup.
@@ -108,7 +108,7 @@ impl Store {
                 )
                 .await?;
             let Some(last) = mails.last() else { break };
-            cursor = (domain(&last.sender).to_owned(), last.id.clone());
+            cursor = (domain(&last.sender).to_owned(), last.id.to_string());
             self.add_search_terms(key.clone(), mails).await?;
         }
         if only_domain.is_none() {
@@ -129,19 +129,19 @@ impl Store {
         let select =
             sqlx::query("SELECT DISTINCT mail FROM reference_terms WHERE mail > $1 ORDER BY mail LIMIT $2");
         let rows = self.database.fetch_all(select.bind(&after).bind(BATCH_SIZE)).await?;
-        let ids = rows.iter().map(|row| row.try_get("mail")).collect::<Result<Vec<&str>>>()?;
+        let ids = rows.iter().map(|row| row.try_get("mail")).collect::<Result<Vec<MailId>>>()?;
         let Some(last) = ids.last() else {
             self.database.execute(sqlx::query("DELETE FROM reindexing")).await?;
             tracing::info!("finished indexing the references of an earlier gateway version");
             return Ok(false);
         };
-        let mut mails = self.mails_by_id(&ids).await?;
+        let mut mails = self.mails_by_id(&Vec::from_iter(&ids)).await?;
         // Two gateways then lock the rows in the same order.
         mails.sort_by(|one, other| one.id.cmp(&other.id));
         self.add_search_terms(key.clone(), mails).await?;
         let advance = sqlx::query("UPDATE reindexing SET last_mail = $2 WHERE last_mail = $1");
         // If another gateway was quicker, the rest is left to it.
-        Ok(self.database.execute(advance.bind(&after).bind(*last)).await? > 0)
+        Ok(self.database.execute(advance.bind(&after).bind(last)).await? > 0)
     }
 
     async fn add_search_terms(&self, key: ReferenceKey, mails: Vec<Mail>) -> Result<()> {

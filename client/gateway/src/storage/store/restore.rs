@@ -11,8 +11,7 @@ use super::task_order::CLEAR_QUEUE_POSITION_SQL;
 use super::{Database, Result, mailings, millis, outages, time};
 use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::retention::days;
-use crate::model::task::family::{DELIVER, FOLLOW, RECEIVE, REINVITE, RESEND, RETRY, UNFINISHED};
-use crate::model::{Attempt, MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord};
+use crate::model::{Attempt, MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord, TaskKind};
 
 /// Administrators enter times in whole seconds.
 const INPUT_PRECISION: Span = Span::from_seconds(1);
@@ -119,28 +118,31 @@ fn lost_period(
 async fn mark_pending_work_uncertain(connection: &mut AnyConnection) -> Result<()> {
     let (now, first_attempt) = (millis(fairpost::now()), Attempt::default());
     let [is_first_delivery, is_retry, is_unfinished] =
-        [DELIVER, RETRY, UNFINISHED].map(|task_family| task_family.contains_sql());
+        [TaskKind::Deliver, TaskKind::Retry, TaskKind::NotifyUnfinished].map(|kind| kind.contains_sql());
     let statements = [
         format!(
             "UPDATE mails SET restored = 1 WHERE stage = 'sealed' OR stage = 'sent' AND id IN ({} UNION {})",
-            RETRY.mails_sql(),
-            RESEND.mails_sql()
+            TaskKind::Retry.mails_sql(),
+            TaskKind::Resend.mails_sql()
         ),
         // Queue the invitations again.
         format!(
             "INSERT INTO tasks (name, due, tries) SELECT CASE WHEN {is_retry} THEN {} ELSE {} END, {now}, 0 \
              FROM tasks WHERE {is_first_delivery} OR {is_retry} ON CONFLICT DO NOTHING",
-            REINVITE.name_sql(&[&RETRY.parts_sql()]),
-            REINVITE.name_sql(&[&DELIVER.parts_sql(), &format!("'{first_attempt}'")])
+            TaskKind::Reinvite.name_sql(&[&TaskKind::Retry.parts_sql()]),
+            TaskKind::Reinvite.name_sql(&[&TaskKind::Deliver.parts_sql(), &format!("'{first_attempt}'")])
         ),
         // The notices of recipients' unfinished answers are deleted too, since those may have been finished.
         format!("DELETE FROM tasks WHERE {is_first_delivery} OR {is_retry} OR {is_unfinished}"),
         format!(
             "INSERT INTO tasks (name, due, tries) SELECT {}, {now}, 0 FROM mails \
              WHERE {LACKS_VERDICT} ON CONFLICT (name) DO UPDATE SET due = excluded.due, {CLEAR_QUEUE_POSITION_SQL}",
-            FOLLOW.name_sql(&["id"])
+            TaskKind::Follow.name_sql(&["id"])
         ),
-        format!("UPDATE tasks SET due = {now}, {CLEAR_QUEUE_POSITION_SQL} WHERE {}", RECEIVE.contains_sql()),
+        format!(
+            "UPDATE tasks SET due = {now}, {CLEAR_QUEUE_POSITION_SQL} WHERE {}",
+            TaskKind::Receive.contains_sql()
+        ),
     ];
     for statement in statements {
         sqlx::query(AssertSqlSafe(statement.as_str())).execute(&mut *connection).await?;

@@ -6,7 +6,7 @@ use fairpost::Timestamp;
 use sqlx::Row as _;
 
 use super::{Result, Store, millis, time};
-use crate::model::{Attempt, Mail, Purpose, random_id};
+use crate::model::{Attempt, Exchange, Mail, MailId, Purpose, random_id};
 
 /// The meaning of a return path.
 pub(crate) struct SentMail {
@@ -23,7 +23,7 @@ impl Store {
     pub(crate) async fn add_return_path(
         &self,
         id: &str,
-        exchange: &str,
+        exchange: &Exchange,
         purpose: Purpose,
     ) -> Result<Option<String>> {
         let query = "INSERT INTO return_paths (id, mail, purpose, envelope_id) SELECT $1, id, $3, $4 FROM mails \
@@ -80,7 +80,7 @@ impl Store {
                 row.try_get::<Option<i64>, _>("offered")?.map(time),
             ),
             // Earlier versions registered no return paths, and used the mail's id.
-            None => (id.to_owned(), Some(Purpose::Invitation(Attempt::default())), None, None),
+            None => (MailId::new(id), Some(Purpose::Invitation(Attempt::default())), None, None),
         };
         let mail = self.mail(&mail).await?.filter(|mail| !mail.is_archived);
         Ok(mail.zip(purpose).map(|(mail, purpose)| SentMail { mail, purpose, envelope_id, offered_at }))

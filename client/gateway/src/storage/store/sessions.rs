@@ -3,9 +3,15 @@
 use fairpost::Timestamp;
 
 use super::{Result, Store, millis};
+use crate::model::PickupLink;
 
 impl Store {
-    pub(crate) async fn add_session(&self, digest: &str, link: &str, expires_at: Timestamp) -> Result<()> {
+    pub(crate) async fn add_session(
+        &self,
+        digest: &str,
+        link: &PickupLink,
+        expires_at: Timestamp,
+    ) -> Result<()> {
         let insert = sqlx::query("INSERT INTO pickup_sessions (cookie, link, ends) VALUES ($1, $2, $3)");
         self.database
             .commit_statement(insert.bind(digest.to_owned()).bind(link.to_owned()).bind(millis(expires_at)))
@@ -16,7 +22,7 @@ impl Store {
         self.remove_in_batches("pickup_sessions", "cookie", "ends <= $1", millis(now)).await
     }
 
-    pub(crate) async fn has_session(&self, digest: &str, link: &str, now: Timestamp) -> Result<bool> {
+    pub(crate) async fn has_session(&self, digest: &str, link: &PickupLink, now: Timestamp) -> Result<bool> {
         let query =
             sqlx::query("SELECT 1 FROM pickup_sessions WHERE cookie = $1 AND link = $2 AND ends > $3");
         Ok(self.database.fetch_optional(query.bind(digest).bind(link).bind(millis(now))).await?.is_some())
@@ -41,7 +47,7 @@ impl Store {
 
     /// Ends all sessions of a link, and voids the codes and logins that could start one. `factor_key` identifies the
     /// code of its second factor. The counts of sent and wrong codes stay.
-    pub(crate) async fn end_link_access(&self, link: &str, factor_key: &str) -> Result<()> {
+    pub(crate) async fn end_link_access(&self, link: &PickupLink, factor_key: &str) -> Result<()> {
         let void_codes = sqlx::query("UPDATE one_time_codes SET code = $3 WHERE purpose IN ($1, $2)");
         self.database.execute(void_codes.bind(link).bind(factor_key).bind(Vec::<u8>::new())).await?;
         // The sessions go last, since only a browser with one can repeat this after a failure.

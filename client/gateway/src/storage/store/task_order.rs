@@ -8,6 +8,7 @@
 //! Lanes belong to three classes: tasks that a person waits for; invitations, reminders and other notifications; and
 //! the rest, such as polls. Each class gets one worker, and they share the others as 8 to 2 to 1.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use fairpost::Timestamp;
@@ -17,8 +18,8 @@ use sqlx::Row as _;
 use super::database::Query;
 use super::tasks::{LEASE, LeasedTask};
 use super::{Result, Store, millis};
-use crate::model::Task;
-use crate::model::task::family::{self, Family, IS_ABOUT_ANSWER};
+use crate::model::task::sql::{IS_ABOUT_ANSWER, POSTGRES_PARTS, SQLITE_PARTS};
+use crate::model::{Task, TaskKind};
 
 /// How many tasks one statement puts into lanes.
 const BATCH_SIZE: u64 = 1000;
@@ -28,17 +29,15 @@ pub(super) const CLEAR_QUEUE_POSITION_SQL: &str = "class = NULL, lane = NULL, tu
 /// The class and the step of a task, as two digits, by the first `{word}` of its name. The first case has the tasks
 /// that a person waits for only at times.
 static LANE_PREFIX_SQL: LazyLock<String> = LazyLock::new(|| {
-    let cases: Vec<_> = family::ALL
-        .iter()
-        .map(|family| format!("WHEN '{}' THEN '{}'", family.word(), family.lane()))
-        .collect();
+    let cases: BTreeSet<_> =
+        TaskKind::ALL.iter().map(|kind| format!("WHEN '{}' THEN '{}'", kind.word(), kind.lane())).collect();
     let [withdraw, follow, notify, call] =
-        [family::WITHDRAW, family::FOLLOW, family::NOTIFY, family::CALL].map(Family::word);
+        [TaskKind::Withdraw, TaskKind::Follow, TaskKind::Notify, TaskKind::Call].map(TaskKind::word);
     format!(
         "CASE WHEN awaited = 1 AND {{word}} IN ('{withdraw}', '{follow}') \
          OR {{word}} IN ('{notify}', '{call}') AND {IS_ABOUT_ANSWER} THEN '01' \
          ELSE CASE {{word}} {} END END",
-        cases.join(" ")
+        Vec::from_iter(cases).join(" ")
     )
 });
 
@@ -145,17 +144,13 @@ struct Dialect {
 }
 
 const POSTGRES: Dialect = Dialect {
-    name_parts: family::POSTGRES_PARTS,
+    name_parts: POSTGRES_PARTS,
     skip_locked: "FOR UPDATE SKIP LOCKED",
     is_in: ["= ANY (ARRAY(", "))"],
     position_function: "strpos",
 };
-const SQLITE: Dialect = Dialect {
-    name_parts: family::SQLITE_PARTS,
-    skip_locked: "",
-    is_in: ["IN (", ")"],
-    position_function: "instr",
-};
+const SQLITE: Dialect =
+    Dialect { name_parts: SQLITE_PARTS, skip_locked: "", is_in: ["IN (", ")"], position_function: "instr" };
 
 impl Dialect {
     /// The SQL that appends due tasks to their customers' queues (lanes) for weighted fair queuing. A `turn` is a
@@ -213,11 +208,11 @@ impl Dialect {
     fn lease_one_mail_sql(&self) -> String {
         let Self { name_parts: [task_type_sql, _], skip_locked, is_in: [in_start, in_end], .. } = self;
         let lane_prefix = LANE_PREFIX_SQL.replace("{word}", task_type_sql);
-        let heads = [family::DELIVER, family::NOTIFY].map(|family| {
+        let heads = [TaskKind::Deliver, TaskKind::Notify].map(|kind| {
             format!(
                 "SELECT name, turn FROM (SELECT name, turn FROM tasks WHERE lane = '{}' || $3 AND due + 0 <= $1 \
                  AND {lane_prefix} IS NOT NULL ORDER BY turn LIMIT 1 {skip_locked}) AS head",
-                family.lane()
+                kind.lane()
             )
         });
         format!(

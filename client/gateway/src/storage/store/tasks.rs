@@ -8,8 +8,10 @@ use sqlx::AssertSqlSafe;
 use super::task_order::CLEAR_QUEUE_POSITION_SQL;
 use super::{Store, mails, millis, placeholders};
 use crate::model::mail_state::LACKS_VERDICT;
-use crate::model::task::family;
-use crate::model::{MAX_REMINDERS, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{
+    Exchange, ExchangeAction, MAX_REMINDERS, MailAction, MailId, Stage, Task, TaskKind, TaskOutcome,
+    TimelineEventKind,
+};
 
 /// The lease on a task, unless the worker [renews](Store::renew) it. Afterwards another worker may take the task.
 pub(crate) const LEASE: Span = Span::from_seconds(30);
@@ -45,8 +47,11 @@ impl Store {
             TaskOutcome::Done => {
                 return self.database.commit_statement(delete(task)).await.map(|()| self.wake_task_runner());
             }
-            TaskOutcome::Reached { stage, .. } if stage.is_end() => {
-                self.notice_tasks(task.mail(), *stage).await?
+            TaskOutcome::Reached { stage, .. }
+                if stage.is_end()
+                    && let Some(id) = task.mail() =>
+            {
+                self.notice_tasks(id, *stage).await?
             }
             _ => Vec::new(),
         };
@@ -82,7 +87,7 @@ impl Store {
         at: Timestamp,
         is_failed: bool,
     ) -> sqlx::Result<()> {
-        if matches!(leased.task, Task::Follow { .. }) && leased.tries == 1 && !is_failed {
+        if leased.task.kind() == TaskKind::Follow && leased.tries == 1 && !is_failed {
             return self.reschedule_poll(&leased.task, at).await;
         }
         self.reschedule(leased, at, if is_failed { leased.tries } else { 0 }, is_failed.then(fairpost::now))
@@ -121,9 +126,9 @@ impl Store {
     pub(crate) async fn recall_postdated_tasks(&self, now: Timestamp) -> sqlx::Result<()> {
         let update = format!(
             "UPDATE tasks SET due = $1 WHERE due > $2 AND (tries > 0 OR due > $3 AND NOT ({} OR {} OR {}))",
-            family::REMIND.contains_sql(),
-            family::RETRY.contains_sql(),
-            family::REINVITE.contains_sql()
+            TaskKind::Remind.contains_sql(),
+            TaskKind::Retry.contains_sql(),
+            TaskKind::Reinvite.contains_sql()
         );
         let times = [0, 2, 25].map(|hours| millis(now.plus(Span::from_seconds(hours * 3600))));
         self.database
@@ -187,36 +192,36 @@ async fn complete(
         return Ok(());
     }
     remove(connection, task).await?;
-    let TaskOutcome::Reached { stage, at } = outcome else { return Ok(()) };
-    let Some(updated_mail) = mails::advance_stage(connection, task.mail(), *stage, *at).await? else {
+    let (TaskOutcome::Reached { stage, at }, Some(id)) = (outcome, task.mail()) else { return Ok(()) };
+    let Some(updated_mail) = mails::advance_stage(connection, id, *stage, *at).await? else {
         return if *stage == Stage::Sent {
-            record_withdrawn_invitation(connection, task.mail(), *at).await
+            record_withdrawn_invitation(connection, id, *at).await
         } else {
             Ok(())
         };
     };
     wake_register(connection, &updated_mail.exchange).await?;
-    let (now, mail_id) = (fairpost::now(), || task.mail().to_owned());
+    let now = fairpost::now();
     let awaits_posting = *stage == Stage::Sent
         && updated_mail.posted.is_none()
-        && find(&Task::Post { mail: mail_id() }).fetch_optional(&mut *connection).await?.is_some();
+        && find(&MailAction::Post.on(id)).fetch_optional(&mut *connection).await?.is_some();
     let notify_at = if awaits_posting { now.plus(POSTING_WAIT) } else { now };
-    let mut new_tasks = vec![(Task::Notify { mail: mail_id(), stage: *stage }, notify_at)];
-    if has_webhook(connection, task.mail()).await? {
-        new_tasks.push((Task::Call { mail: mail_id(), stage: *stage }, now));
+    let mut new_tasks = vec![(MailAction::Notify { stage: *stage }.on(id), notify_at)];
+    if has_webhook(connection, id).await? {
+        new_tasks.push((MailAction::Call { stage: *stage }.on(id), now));
     }
     if *stage == Stage::Sent {
         new_tasks.push((
-            Task::Follow { mail: mail_id() },
+            MailAction::Follow.on(id),
             now.plus(first_poll_delay(updated_mail.protocol)).min(updated_mail.expires),
         ));
     }
     new_tasks.extend(notices.iter().map(|notice| (notice.clone(), now)));
     schedule(connection, &new_tasks).await?;
     if stage.is_end() {
-        let mut obsolete_tasks = vec![Task::NotifyUnfinished { exchange: updated_mail.exchange.clone() }];
-        obsolete_tasks.extend((0..MAX_REMINDERS).map(|number| Task::Remind { mail: mail_id(), number }));
-        obsolete_tasks.extend([Task::Follow { mail: mail_id() }, Task::Withdraw { mail: mail_id() }]);
+        let mut obsolete_tasks = vec![ExchangeAction::NotifyUnfinished.on(&updated_mail.exchange)];
+        obsolete_tasks.extend((0..MAX_REMINDERS).map(|number| MailAction::Remind { number }.on(id)));
+        obsolete_tasks.extend([MailAction::Follow.on(id), MailAction::Withdraw.on(id)]);
         let query = format!("DELETE FROM tasks WHERE name IN ({})", placeholders(obsolete_tasks.len()));
         let query = obsolete_tasks
             .iter()
@@ -225,7 +230,7 @@ async fn complete(
         if *stage == Stage::Accepted {
             let notice = "INSERT INTO tasks (name, due, tries) SELECT $1, $2, 0 FROM deliveries WHERE exchange = $3 \
                           ON CONFLICT DO NOTHING";
-            let name = Task::NotifyAcceptance { exchange: updated_mail.exchange.clone() }.name();
+            let name = ExchangeAction::NotifyAcceptance.on(&updated_mail.exchange).name();
             sqlx::query(notice)
                 .bind(name)
                 .bind(millis(now))
@@ -240,7 +245,7 @@ async fn complete(
 /// Records an invitation whose mail was withdrawn before the relay responded, and queues the recipient's notice.
 async fn record_withdrawn_invitation(
     connection: &mut AnyConnection,
-    mail: &str,
+    mail: &MailId,
     submitted_at: Option<Timestamp>,
 ) -> sqlx::Result<()> {
     let record = "INSERT INTO timeline (exchange, step, happened, detail) SELECT exchange, $2, $3, '' FROM mails \
@@ -252,13 +257,13 @@ async fn record_withdrawn_invitation(
         .bind(TimelineEventKind::Invited.name())
         .bind(millis(submitted_at.unwrap_or(now)));
     if record.execute(&mut *connection).await?.rows_affected() > 0 {
-        insert(connection, &[Task::NotifyWithdrawal { mail: mail.to_owned() }], now).await?;
+        insert(connection, &[MailAction::NotifyWithdrawal.on(mail)], now).await?;
     }
     Ok(())
 }
 
 /// Whether a mail's sender or domain has a webhook, in any state. Most have none, and their events need no task.
-pub(super) async fn has_webhook(connection: &mut AnyConnection, mail: &str) -> sqlx::Result<bool> {
+pub(super) async fn has_webhook(connection: &mut AnyConnection, mail: &MailId) -> sqlx::Result<bool> {
     let query = "SELECT 1 FROM mails WHERE id = $1 AND EXISTS \
                  (SELECT 1 FROM api_webhooks WHERE lower(owner) IN (lower(mails.sender), mails.domain))";
     Ok(sqlx::query(query).bind(mail).fetch_optional(connection).await?.is_some())
@@ -274,25 +279,24 @@ fn find(task: &Task) -> super::database::Query<'static> {
 
 /// Makes the notifications due that wait for a mail's proof of posting. One that is running is left alone: a second
 /// worker would send it twice.
-pub(super) async fn release_notifications(connection: &mut AnyConnection, mail: &str) -> sqlx::Result<()> {
-    let first_notification = Task::Notify { mail: mail.to_owned(), stage: Stage::Sent };
+pub(super) async fn release_notifications(connection: &mut AnyConnection, mail: &MailId) -> sqlx::Result<()> {
+    let first_notification = MailAction::Notify { stage: Stage::Sent }.on(mail);
     let query = sqlx::query("UPDATE tasks SET due = $3 WHERE name IN ($1, $2) AND tries = 0");
-    let query =
-        query.bind(first_notification.name()).bind(Task::NotifyPosted { mail: mail.to_owned() }.name());
+    let query = query.bind(first_notification.name()).bind(MailAction::NotifyPosted.on(mail).name());
     query.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 
-/// Schedules a poll (`FOLLOW`) of this exchange's outcome with priority (`awaited`), unless its mail is at a final
+/// Schedules a poll (`Follow`) of this exchange's outcome with priority (`awaited`), unless its mail is at a final
 /// stage or was not sent from here.
 pub(super) async fn schedule_poll(
     connection: &mut AnyConnection,
-    exchange: &str,
+    exchange: &Exchange,
     due_at: Timestamp,
 ) -> sqlx::Result<()> {
     let query = format!(
         "INSERT INTO tasks (name, due, tries, awaited) SELECT {}, $2, 0, 1 FROM mails \
          WHERE exchange = $1 AND {LACKS_VERDICT} {}",
-        family::FOLLOW.name_sql(&["id"]),
+        TaskKind::Follow.name_sql(&["id"]),
         on_conflict_prioritize()
     );
     sqlx::query(AssertSqlSafe(query.as_str()))
@@ -304,10 +308,10 @@ pub(super) async fn schedule_poll(
 }
 
 /// Makes the task due that follows this mail for its recipient's register, if there is one.
-pub(super) async fn wake_register(connection: &mut AnyConnection, exchange: &str) -> sqlx::Result<()> {
+pub(super) async fn wake_register(connection: &mut AnyConnection, exchange: &Exchange) -> sqlx::Result<()> {
     let update = format!("UPDATE tasks SET due = $2, tries = 0, {CLEAR_QUEUE_POSITION_SQL} WHERE name = $1");
-    let update = sqlx::query(AssertSqlSafe(update.as_str()))
-        .bind(Task::Receive { exchange: exchange.to_owned() }.name());
+    let update =
+        sqlx::query(AssertSqlSafe(update.as_str())).bind(ExchangeAction::Receive.on(exchange).name());
     update.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 

@@ -9,8 +9,7 @@ use super::delivery_reports::NewReport;
 use super::tasks::LEASE;
 use super::{Database, Result, Store, mails, millis, read_count};
 use crate::model::mail_state::IS_UNDECIDABLE;
-use crate::model::task::family;
-use crate::model::{DeliveryReport, Mail, Obstacle, Task, TaskOutcome};
+use crate::model::{DeliveryReport, Exchange, ExchangeAction, Mail, Obstacle, TaskKind, TaskOutcome};
 
 pub(super) const UNDECIDABLE_REPORT: DeliveryReport =
     DeliveryReport::Blocked(Obstacle::Undecidable, String::new());
@@ -19,8 +18,8 @@ const FOLLOW_UP_POLLS: i64 = 100;
 
 impl Store {
     /// Marks the mail, and reports it to its sender once. The next poll completes a call that was interrupted.
-    pub(crate) async fn mark_undecidable(&self, exchange: &str) -> Result<()> {
-        self.complete(&Task::NotifyUnfinished { exchange: exchange.to_owned() }, &TaskOutcome::Done).await?;
+    pub(crate) async fn mark_undecidable(&self, exchange: &Exchange) -> Result<()> {
+        self.complete(&ExchangeAction::NotifyUnfinished.on(exchange), &TaskOutcome::Done).await?;
         let mark =
             format!("UPDATE mails SET undecidable = $2 WHERE exchange = $1 AND {}", Mail::is_open_sql());
         self.database
@@ -33,7 +32,11 @@ impl Store {
             && let Some(at) = mail.undecidable_since()
             && self.store_report(&mail.id, NewReport { at, ..report }).await?
         {
-            tracing::warn!(mail = mail.id, cluster = mail.cluster, "the cluster can no longer decide a mail");
+            tracing::warn!(
+                mail = mail.id.as_str(),
+                cluster = mail.cluster,
+                "the cluster can no longer decide a mail"
+            );
             self.poll_oldest(&mail.cluster, FOLLOW_UP_POLLS).await?;
         }
         Ok(())
@@ -44,7 +47,7 @@ impl Store {
         let update = format!(
             "UPDATE tasks SET due = $3 WHERE due + 0 > $4 AND name IN (SELECT {} FROM mails \
              WHERE cluster = $1 AND undecidable IS NULL AND stage = 'sent' ORDER BY created LIMIT $2)",
-            family::FOLLOW.name_sql(&["id"])
+            TaskKind::Follow.name_sql(&["id"])
         );
         let now = fairpost::now();
         let update =

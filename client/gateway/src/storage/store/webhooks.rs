@@ -134,10 +134,15 @@ impl WebhookStore {
     }
 
     /// Schedules an immediate delivery of an event to one endpoint, and resets its retries.
-    pub(crate) async fn schedule(&self, event: &str, webhook: &str, created: Timestamp) -> sqlx::Result<()> {
+    pub(crate) async fn schedule(
+        &self,
+        event: &str,
+        endpoint: &Endpoint,
+        created: Timestamp,
+    ) -> sqlx::Result<()> {
         let query = "INSERT INTO api_calls (event, webhook, created, due, tries) VALUES ($1, $2, $3, $4, 0) \
                      ON CONFLICT (event, webhook) DO UPDATE SET due = $4, tries = 0";
-        let query = sqlx::query(query).bind(event).bind(webhook).bind(millis(created));
+        let query = sqlx::query(query).bind(event).bind(&endpoint.id).bind(millis(created));
         self.database.execute(query.bind(millis(fairpost::now()))).await.map(drop)
     }
 

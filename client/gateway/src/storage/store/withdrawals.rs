@@ -7,12 +7,11 @@ use super::columns::MAIL_COLUMNS;
 use super::staff_actions::SUPPORT_ACTOR;
 use super::{Result, Store, millis, read_count, tasks};
 use crate::model::mail_state::HAS_VERDICT;
-use crate::model::task::family;
-use crate::model::{AddressOrDomain, Mail};
+use crate::model::{AddressOrDomain, Exchange, Mail, TaskKind};
 
 /// Selects the queued withdrawal of a row of `mails`: 1 if somebody has asked for it, and 0 after a bounce.
 pub(super) fn queued_withdrawal_sql() -> String {
-    format!("SELECT awaited FROM tasks WHERE name = {}", family::WITHDRAW.name_sql(&["mails.id"]))
+    format!("SELECT awaited FROM tasks WHERE name = {}", TaskKind::Withdraw.name_sql(&["mails.id"]))
 }
 
 /// The statements that record, and then queue, the provider's withdrawal of the mails that meet a condition.
@@ -24,7 +23,7 @@ pub(super) fn by_provider_sql(condition: &str, now: &str) -> [String; 2] {
     );
     let queue = format!(
         "INSERT INTO tasks (name, due, tries, awaited) SELECT {}, {now}, 0, 1 FROM mails WHERE {condition} {}",
-        family::WITHDRAW.name_sql(&["id"]),
+        TaskKind::Withdraw.name_sql(&["id"]),
         tasks::on_conflict_prioritize()
     );
     [record, queue]
@@ -32,7 +31,7 @@ pub(super) fn by_provider_sql(condition: &str, now: &str) -> [String; 2] {
 
 impl Store {
     /// The mail of this exchange, if it has a verdict or somebody has requested its withdrawal.
-    pub(crate) async fn decided_or_withdrawing_mail(&self, exchange: &str) -> Result<Option<Mail>> {
+    pub(crate) async fn decided_or_withdrawing_mail(&self, exchange: &Exchange) -> Result<Option<Mail>> {
         let query = format!(
             "SELECT {MAIL_COLUMNS} FROM mails WHERE exchange = $1 AND ({HAS_VERDICT} OR ({}) = 1)",
             queued_withdrawal_sql()

@@ -18,7 +18,7 @@ use fairpost::Span;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{evidence, mailing};
 use crate::model::custody::Reader;
-use crate::model::{Mail, Stage, Task, TaskOutcome};
+use crate::model::{Mail, MailAction, Stage, TaskOutcome};
 use crate::services::smtp;
 use attachments::{attach_certificate, attach_opening};
 use notification::Notification;
@@ -77,7 +77,7 @@ async fn update_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<(
         }
         // The file store may be unmounted. Queue the reissue as a task, so that the notification does not wait for it.
         // `occasion` only distinguishes the names of such tasks.
-        store.make_due_now(&Task::Reissue { mail: mail.id.clone(), occasion: 0 }).await?;
+        store.make_due_now(&MailAction::Reissue { occasion: 0 }.on(&mail.id)).await?;
     }
     evidence::store_certificates(gateway, mail).await
 }
@@ -92,10 +92,10 @@ async fn try_or_defer_certificate(
     match evidence::with_seal_timeout(gateway, Box::pin(work)).await {
         Err(error) if error.is::<evidence::SealUnavailable>() || error.is::<ProofUnavailable>() => {
             tracing::warn!(
-                mail = mail.id,
+                mail = mail.id.as_str(),
                 "the delivery certificate will follow the notification: {error:#}"
             );
-            let task = Task::NotifyCertificate { mail: mail.id.clone() };
+            let task = MailAction::NotifyCertificate.on(&mail.id);
             gateway.store.add_task_at(task, fairpost::now().plus(Span::from_seconds(5))).await?;
             Ok(false)
         }
@@ -153,7 +153,7 @@ async fn first_notification<'n>(
     // Check the task before the proof: it is removed only after it has stored the proof.
     let store = &gateway.store;
     let is_posting_proof_expected = mail.posted.is_some()
-        || store.has_task(&Task::Post { mail: mail.id.clone() }).await?
+        || store.has_task(&MailAction::Post.on(&mail.id)).await?
         || store.posting_proof(&mail.exchange).await?.is_some();
     let certificate = if omit_content {
         Ok(None)
@@ -165,7 +165,10 @@ async fn first_notification<'n>(
         .await
     };
     let certificate = certificate.unwrap_or_else(|error| {
-        tracing::warn!(mail = mail.id, "cannot create the PDF certificate of posting yet: {error:#}");
+        tracing::warn!(
+            mail = mail.id.as_str(),
+            "cannot create the PDF certificate of posting yet: {error:#}"
+        );
         None
     });
     let has_opening = certificate.as_ref().is_some_and(|certificate| certificate.has_opening);
@@ -177,7 +180,7 @@ async fn first_notification<'n>(
         None if is_posting_proof_expected => {
             store
                 .add_task_at(
-                    Task::NotifyPosted { mail: mail.id.clone() },
+                    MailAction::NotifyPosted.on(&mail.id),
                     fairpost::now().plus(Span::from_seconds(5)),
                 )
                 .await?;
@@ -211,7 +214,7 @@ pub(super) async fn send_late_posting_certificate(
     if mail.is_silent() {
         return Ok(TaskOutcome::Done);
     }
-    let is_proof_pending = gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?;
+    let is_proof_pending = gateway.store.has_task(&MailAction::Post.on(&mail.id)).await?;
     let Some(certificate) = evidence::posting_certificate(gateway, &mail, Reader::Sender, false).await?
     else {
         return Ok(if is_proof_pending {

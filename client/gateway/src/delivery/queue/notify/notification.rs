@@ -200,7 +200,7 @@ impl<'n> Notification<'n> {
             ("until", &until),
             ("decided", &decided),
             ("domain", &self.gateway.config.domain),
-            ("exchange", &mail.exchange),
+            ("exchange", mail.exchange.as_str()),
         ];
         variables.extend(extra_variable);
         texts.format(text_id, &variables)

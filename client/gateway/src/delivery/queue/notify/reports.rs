@@ -98,7 +98,7 @@ pub(in crate::delivery::queue) async fn send_report(
     let mut is_reissued = is_after_acceptance
         || matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !is_lost_notification;
     if is_reissued && let Err(error) = evidence::reissue(gateway, &mail).await {
-        tracing::warn!(mail = mail.id, "cannot reissue the delivery certificate yet: {error:#}");
+        tracing::warn!(mail = mail.id.as_str(), "cannot reissue the delivery certificate yet: {error:#}");
         gateway.store.make_due_now(&Task::reissue(&mail.id)).await?;
         is_reissued = false;
     }

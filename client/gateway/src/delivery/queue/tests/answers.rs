@@ -4,7 +4,7 @@ use tokio::net::TcpListener;
 
 use super::evidence::days_later;
 use super::fixture::QueueGateway;
-use crate::model::{Mail, MailForPickup, Stage, Task, TimelineEventKind};
+use crate::model::{Mail, MailAction, MailForPickup, Stage, TimelineEventKind};
 use crate::testing::stored_file;
 
 pub(super) const PICKUP: &str =
@@ -39,7 +39,11 @@ impl QueueGateway {
 
     pub(super) async fn accept_with_passphrase(&mut self, mail: &Mail, passphrase: &str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let page = format!("http://{}/m/{}", listener.local_addr().unwrap(), self.delivery(mail).await.link);
+        let page = format!(
+            "http://{}/m/{}",
+            listener.local_addr().unwrap(),
+            self.delivery(mail).await.link.expose_secret()
+        );
         tokio::spawn(crate::frontends::pickup_pages::serve(self.gateway.clone(), listener));
         let browser = crate::common::network::http_client()
             .no_proxy()
@@ -94,7 +98,13 @@ async fn an_unseen_acceptance_is_noticed_and_mailed() {
         let mut times =
             vec![fairpost::Timestamp::from_seconds((mail.expires.seconds() / 86_400 + 90) * 86_400).unwrap()];
         times.extend(queue.gateway.store.mail(&mail.id).await.unwrap().map(|mail| mail.decided.unwrap()));
-        for part in times.into_iter().map(|time| texts.date(time)).chain([queue.delivery(&mail).await.link]) {
+        for part in times.into_iter().map(|time| texts.date(time)).chain([queue
+            .delivery(&mail)
+            .await
+            .link
+            .expose_secret()
+            .to_owned()])
+        {
             assert!(notice.text.contains(&part), "{part}: {}", notice.text);
         }
         assert!(
@@ -142,10 +152,10 @@ async fn an_unfinished_answer_is_stated_and_not_finished() {
     let [notice] = &queue.mails_for("ben@")[..] else { panic!("one notice") };
     assert!(
         notice.subject.starts_with("Please complete")
-            && notice.text.contains(&queue.delivery(&mail).await.link)
+            && notice.text.contains(queue.delivery(&mail).await.link.expose_secret())
     );
     assert_eq!(queue.reload(&mail).await.stage, Stage::Sent);
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     let text = queue.mails_for("anna@").remove(0).text;
     assert!(text.contains("chose to accept") && text.contains("confirmation by Second Post"), "{text}");
 }

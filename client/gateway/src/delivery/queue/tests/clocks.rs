@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::delivery::clock::ClockWatch;
 use crate::delivery::health;
 use crate::delivery::queue::{cleanup, deliver, perform, work};
-use crate::model::{Attempt, Mail, Task};
+use crate::model::{Attempt, Mail, MailAction};
 use crate::storage::store::millis;
 use crate::testing::postgres;
 
@@ -109,7 +109,7 @@ async fn a_wrong_clock_of_postgresql_alone_harms_nothing() {
         format!("database = '{}?options[search_path]=public,pg_catalog'\n", server.address("postgres"));
     queue.settings.insert_str(0, &database);
     let mail = queue.submit(PICKUP, "").await;
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     for days in [0, 500, -500, 0] {
         let clock = "CREATE OR REPLACE FUNCTION statement_timestamp() RETURNS timestamptz";
         queue.sql(&format!("{clock} RETURN now() + interval '{days} days'")).await;
@@ -122,7 +122,7 @@ async fn a_wrong_clock_of_postgresql_alone_harms_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_confirmed_deadline_withdraws_a_mail() {
     let (queue, mail) = with_unsent_mail().await;
-    let (gateway, task) = (&queue.gateway, Task::Deliver { mail: mail.id.clone() });
+    let (gateway, task) = (&queue.gateway, MailAction::Deliver.on(&mail.id));
     let late = Mail { expires: mail.created, ..mail.clone() };
     for (error, has_passed) in [(Some(YEAR), false), (None, false), (Some(0), true)] {
         queue.set_clock_error(error);
@@ -130,7 +130,7 @@ async fn only_a_confirmed_deadline_withdraws_a_mail() {
         let can_retry = deliver::can_retry(gateway, &late, Attempt::default(), cause).await;
         assert_eq!(can_retry.ok(), has_passed.then_some(false));
         assert_eq!(Box::pin(perform(gateway, &task, Some(late.clone()))).await.is_ok(), has_passed);
-        assert_eq!(gateway.store.is_queued(&Task::Withdraw { mail: mail.id.clone() }).await, has_passed);
+        assert_eq!(gateway.store.is_queued(&MailAction::Withdraw.on(&mail.id)).await, has_passed);
     }
 }
 
@@ -150,7 +150,7 @@ async fn no_task_starts_while_the_clock_is_wrong() {
 async fn the_queue_waits_for_the_clock_and_recalls_postdated_tasks() {
     let (mut queue, mail) = with_unsent_mail().await;
     let (reminder, next_year) =
-        (Task::Remind { mail: mail.id.clone(), number: 0 }, Span::from_seconds(365 * 86_400));
+        (MailAction::Remind { number: 0 }.on(&mail.id), Span::from_seconds(365 * 86_400));
     queue.sql(&format!("UPDATE tasks SET due = due + {YEAR}")).await;
     queue.gateway.store.add_task_at(reminder.clone(), fairpost::now().plus(next_year)).await.unwrap();
     let mut watch = ClockWatch::default();

@@ -6,7 +6,7 @@ use fairpost::Span;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::delivery::queue::*;
-use crate::model::{Purpose, TimelineEventKind};
+use crate::model::{MailAction, Purpose, TimelineEventKind};
 use crate::testing::smtp::{SmtpEvent, accept_all, serve};
 use crate::testing::{Provider, send};
 
@@ -38,8 +38,11 @@ async fn delays_are_reported_once_and_at_most_hourly() {
     }
     // One mail may have reached the relay, and one is being withdrawn.
     let (store, purpose) = (&gateway.store, Purpose::Invitation(Attempt::default()));
-    store.record_relay_submission(&mails[0].id, &mails[0], purpose, Some(fairpost::now())).await.unwrap();
-    store.make_due_now(&Task::Withdraw { mail: mails[1].id.clone() }).await.unwrap();
+    store
+        .record_relay_submission(mails[0].id.as_str(), &mails[0], purpose, Some(fairpost::now()))
+        .await
+        .unwrap();
+    store.make_due_now(&MailAction::Withdraw.on(&mails[1].id)).await.unwrap();
     assert!(report_after(58).await.is_empty());
     let notices = report_after(61).await;
     assert!(

@@ -19,7 +19,7 @@ use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::{cleanup, lease_with_mails, perform, run_task};
 use crate::model::custody::Reader;
-use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{AddressOrDomain, Mail, MailAction, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{Provider, stored_file, submit, write_seal};
 
@@ -107,7 +107,7 @@ async fn first_and_last_notification_prove_the_letter() {
     let embedded = contents(&first.files[0].1);
     assert_eq!(queue.proven_content(&embedded.proof, &embedded.opening.unwrap()), MAIL);
 
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     let [(name, pdf)] = &queue.mails_for("anna@").remove(0).files[..] else { panic!("one file") };
     let embedded = contents(pdf);
     assert_eq!(name, "discloses-letter_certificate.pdf");
@@ -125,7 +125,7 @@ async fn a_certificate_that_cannot_be_mailed_comes_with_its_opening() {
     let mut queue = QueueGateway::new().await;
     let mail = queue.submit("[receipts]\nmax_bytes = 1000", "").await;
     queue.run_due().await;
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     let last = queue.mails_for("anna@").pop().unwrap();
     let [(pdf_name, pdf), (_, opening)] = &last.files[..] else { panic!("two files") };
     assert!(pdf_name == "certificate.pdf" && contents(pdf).opening.is_none());
@@ -136,9 +136,8 @@ async fn a_certificate_that_cannot_be_mailed_comes_with_its_opening() {
 async fn without_quorum_the_posting_follows_later() {
     let mut queue = QueueGateway::with_limits([Dead; 4], 86_400, usize::MAX).await;
     let mail = queue.submit("", "").await;
-    let task = |stage| Task::Notify { mail: mail.id.clone(), stage };
-    let sent =
-        perform(&queue.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone())).await.unwrap();
+    let task = |stage| MailAction::Notify { stage }.on(&mail.id);
+    let sent = perform(&queue.gateway, &MailAction::Deliver.on(&mail.id), Some(mail.clone())).await.unwrap();
     assert!(matches!(sent, TaskOutcome::Reached { stage: Stage::Sent, .. }));
     perform(&queue.gateway, &task(Stage::Sent), Some(mail.clone())).await.unwrap();
     let first = queue.mails_for("anna@").remove(0);
@@ -147,7 +146,7 @@ async fn without_quorum_the_posting_follows_later() {
         "{}",
         first.text
     );
-    let follow_up = Task::NotifyPosted { mail: mail.id.clone() };
+    let follow_up = MailAction::NotifyPosted.on(&mail.id);
     assert!(queue.gateway.store.is_queued(&follow_up).await);
     assert!(matches!(perform(&queue.gateway, &follow_up, Some(mail)).await.unwrap(), TaskOutcome::Again(_)));
 }
@@ -182,12 +181,12 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     let mail = queue.submit(&tables, "").await;
     tsa.set_down(true);
     queue.run_due().await;
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     assert_eq!(queue.reload(&mail).await.stage, Stage::Withdrawn);
     let [first, outcome] = &queue.mails_for("anna@")[..] else { panic!("both notifications") };
     assert!(outcome.subject.starts_with("Withdrawn") && outcome.files.is_empty(), "{}", outcome.subject);
     assert!(outcome.text.contains("certificate is delayed"), "{}", outcome.text);
-    queue.run_now(Task::NotifyCertificate { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::NotifyCertificate.on(&mail.id)).await;
     assert!(queue.mails_for("anna@").is_empty());
     assert_eq!(cleanup::remove_old(&queue.gateway, days_later(200)).await.unwrap(), 0);
     assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [OPENING_FILE]);
@@ -198,8 +197,7 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     assert!(unsealed.err().unwrap().is::<evidence::SealUnavailable>(), "this must not delay archiving");
 
     tsa.set_down(false);
-    let tasks =
-        [Task::NotifyPosted { mail: mail.id.clone() }, Task::NotifyCertificate { mail: mail.id.clone() }];
+    let tasks = [MailAction::NotifyPosted.on(&mail.id), MailAction::NotifyCertificate.on(&mail.id)];
     for task in tasks {
         assert!(queue.gateway.store.is_queued(&task).await);
         queue.gateway.store.make_due_now(&task).await.unwrap();
@@ -224,14 +222,14 @@ async fn reminders_go_once_and_not_after_verdicts() {
     queue.run_due().await;
     assert_eq!(queue.mails_for("ben@").len(), 1);
     let (second, remind) = (Gateway::open(queue.gateway.config.as_ref().clone()).await.unwrap(), |number| {
-        Task::Remind { mail: mail.id.clone(), number }
+        MailAction::Remind { number }.on(&mail.id)
     });
     let due = mail.created.plus(Span::from_seconds(86_400));
     let (one, two) = tokio::join!(queue.gateway.store.take_tasks(due, 9), second.store.take_tasks(due, 9));
     let leased: Vec<_> = [one.unwrap(), two.unwrap()]
         .concat()
         .into_iter()
-        .filter(|leased| leased.task.kind() == "remind")
+        .filter(|leased| leased.task.label() == "remind")
         .collect();
     assert_eq!(leased.iter().map(|leased| &leased.task).collect::<Vec<_>>(), [&remind(0)]);
     // The second run is that of a gateway which has taken the task over from one that died.
@@ -261,7 +259,7 @@ async fn silent_mails_get_certificates_but_no_notifications() {
     let mail = queue.submit("", "Fairpost-Notify: no\r\n").await;
 
     queue.run_due().await;
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     assert!(queue.mails_for("anna@").is_empty());
     assert!(
         contents(&stored_file(&queue.gateway, &mail.certificate_file()).await.unwrap()).posting.is_some()
@@ -273,7 +271,7 @@ async fn evidence_outlasts_content_and_is_exported() {
     let mut queue = QueueGateway::new().await;
     let mail = queue.submit("", "").await;
     queue.run_due().await;
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     let (gateway, out) = (&queue.gateway, tempfile::tempdir().unwrap());
     let export = async |gateway: &std::sync::Arc<Gateway>, name: &str| {
         let (owner, directory) = (AddressOrDomain::Domain("example.org".to_owned()), out.path().join(name));
@@ -347,7 +345,7 @@ async fn evidence_outlives_its_cluster() {
         let mut queue = QueueGateway::new().await;
         let mail = queue.submit("", "").await;
         queue.run_due().await;
-        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
         let (mail, old, new) = (queue.reload(&mail).await, &queue.cluster.trust, Provider::new());
         let mut config = queue.gateway.config.as_ref().clone();
         (config.clusters[0].name, config.clusters[0].trust) = (name.to_owned(), new.trust_file());
@@ -384,7 +382,7 @@ async fn a_misplaced_proof_costs_no_certificate() {
     let intact = submit(&queue.gateway, "anna@example.org", "carl@example.net", MAIL).await.unwrap();
     queue.run_due().await;
     for mail in [&damaged, &intact] {
-        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     }
     let mut config = queue.gateway.config.as_ref().clone();
     // As if they had ended with a release that stored these only on demand.

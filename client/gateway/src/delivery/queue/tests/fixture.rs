@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 
 use crate::delivery::gateway::Gateway;
-use crate::model::{Mail, Stage};
+use crate::model::{Exchange, Mail, Stage};
 use crate::testing::{GatewayBuilder, stored_mail};
 
 /// A mail as the relay received it.
@@ -70,7 +70,7 @@ impl QueueGateway {
             subject: "Kündigung".to_owned(),
             message_id: "<one@example.org>".to_owned(),
             language: "de".to_owned(),
-            exchange: envelope.exchange.to_string(),
+            exchange: Exchange::from(envelope.exchange),
             protocol: envelope.terms.protocol,
             created: envelope.terms.created,
             expires: envelope.terms.expires,

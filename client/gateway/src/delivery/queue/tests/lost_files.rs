@@ -8,9 +8,9 @@ use super::evidence::{contents, days_later};
 use super::fixture::QueueGateway;
 use crate::delivery::evidence;
 use crate::delivery::queue::{cleanup, perform};
-use crate::model::AddressOrDomain;
 use crate::model::custody::Reader;
-use crate::model::{Mail, Stage, Task};
+use crate::model::{AddressOrDomain, MailAction};
+use crate::model::{Mail, Stage};
 use crate::testing::stored_file;
 
 /// Truncates these files by `cut` bytes. `None` removes them.
@@ -56,7 +56,7 @@ async fn a_mail_without_files_still_ends() {
         assert!(queue.accept(&mail).await.contains("Your link is correct"));
         queue.advance_minutes(2).await;
         assert_eq!(queue.reload(&mail).await.stage, Stage::Sent);
-        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
         let last = queue
             .mails_for("anna@")
             .into_iter()
@@ -73,13 +73,13 @@ async fn an_unsent_mail_waits_for_its_file() {
     let sealed = stored_file(&queue.gateway, &mail.sealed_file()).await.unwrap();
     damage(&queue, &[mail.sealed_file()], None);
     queue.run_due().await;
-    let task = Task::Deliver { mail: mail.id.clone() };
+    let task = MailAction::Deliver.on(&mail.id);
     assert!(store.database().stuck_tasks(fairpost::now()).await.unwrap().is_empty());
     assert_eq!(store.database().stuck_tasks(days_later(2)).await.unwrap()[0].0, task);
 
     perform(&queue.gateway, &task, Some(Mail { expires: mail.created, ..mail.clone() })).await.unwrap();
     assert!(queue.timeline(&mail).await.contains(&"invitation_unsent"));
-    assert!(store.is_queued(&Task::Follow { mail: mail.id.clone() }).await);
+    assert!(store.is_queued(&MailAction::Follow.on(&mail.id)).await);
     store.files().put(&mail.sealed_file(), sealed).await.unwrap();
     queue.advance_minutes(1).await;
     assert_eq!(queue.reload(&mail).await.stage, Stage::Sent);
@@ -124,7 +124,7 @@ async fn run_without_files(queue: &QueueGateway) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reissue_waits_for_an_unmounted_file_store() {
     let (queue, mail) = QueueGateway::with_sent_mail("", "").await;
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     let before = stored_file(&queue.gateway, &mail.certificate_file()).await.unwrap();
     let (store, now) = (&queue.gateway.store, fairpost::now());
     let outage =
@@ -143,7 +143,7 @@ async fn a_notification_waits_for_the_only_copy_of_its_opening() {
     let (mut queue, _) = QueueGateway::with_sent_mail("[evidence]\nopening_days = 0", "").await;
     let mail = queue.gateway.send_to_ben("Two").await;
     let sent = crate::model::TaskOutcome::Reached { stage: Stage::Sent, at: None };
-    queue.gateway.store.complete(&Task::Deliver { mail: mail.id.clone() }, &sent).await.unwrap();
+    queue.gateway.store.complete(&MailAction::Deliver.on(&mail.id), &sent).await.unwrap();
     run_without_files(&queue).await;
     assert!(queue.mails_for("anna@").iter().all(|notice| notice.subject != "Sent: Two"));
     cleanup::remove_old(&queue.gateway, days_later(1)).await.unwrap();

@@ -7,7 +7,7 @@ use crate::admin::backup;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup::run_cleanup;
-use crate::model::Task;
+use crate::model::MailAction;
 use crate::testing::{postgres, send, stored_file};
 
 async fn check_notifications(mut queue: QueueGateway, restored_database: Option<String>) {
@@ -17,7 +17,7 @@ async fn check_notifications(mut queue: QueueGateway, restored_database: Option<
     let open = send(&queue.gateway, "anna@example.org", "open@example.net", "Lease").await;
     let ended = send(&queue.gateway, "carl@example.org", "ended@example.net", "Lease").await;
     queue.run_due().await;
-    queue.run_now(Task::Withdraw { mail: ended.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&ended.id)).await;
     let certificate = stored_file(&queue.gateway, &ended.certificate_file()).await.unwrap();
 
     let config =

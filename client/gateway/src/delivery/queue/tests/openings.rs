@@ -10,14 +10,14 @@ use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup;
 use crate::model::custody::Reader;
-use crate::model::{Mail, Task, TimelineEventKind};
+use crate::model::{Mail, MailAction, TimelineEventKind};
 use crate::testing::stored_file;
 
 const WEEK: &str = "[evidence]\nopening_days = 7\n";
 
 async fn withdrawn_mail(tables: &str, fields: &str) -> (QueueGateway, Mail) {
     let (queue, mail) = QueueGateway::with_sent_mail(tables, fields).await;
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     let mail = queue.reload(&mail).await;
     (queue, mail)
 }
@@ -69,7 +69,7 @@ async fn only_a_period_of_zero_ends_before_the_outcome() {
         let (mut queue, mail) = QueueGateway::with_sent_mail(tables, "Fairpost-Days: 30\r\n").await;
         cleanup::remove_old(&queue.gateway, days_later(20)).await.unwrap();
         assert_eq!(queue.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept);
-        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
         let last = queue.mails_for("anna@").pop().unwrap();
         assert_eq!(last.text.contains("from our first notification"), !is_kept, "{}", last.text);
     }

@@ -9,7 +9,7 @@ use super::fixture::QueueGateway;
 use crate::delivery::erasure;
 use crate::delivery::queue::cleanup;
 use crate::model::custody::MailFile;
-use crate::model::{Mail, Task};
+use crate::model::{Exchange, Mail, MailAction};
 use crate::testing::{postgres, submit};
 
 /// A commit that fails after all its statements have succeeded, as when the answer to it is lost.
@@ -29,7 +29,7 @@ impl QueueGateway {
     }
 
     /// Leaves the files of a submission without a row, and returns its exchange.
-    async fn interrupt_submission(&self, to: &str, text: &str) -> String {
+    async fn interrupt_submission(&self, to: &str, text: &str) -> Exchange {
         let earlier = self.orphaned_exchanges().await;
         self.sql(FAIL_COMMITS).await;
         assert!(self.try_sending(to, text).await.is_none());
@@ -40,7 +40,7 @@ impl QueueGateway {
             .expect("a failed commit may have stored the mail")
     }
 
-    async fn orphaned_exchanges(&self) -> Vec<String> {
+    async fn orphaned_exchanges(&self) -> Vec<Exchange> {
         self.gateway.store.orphans().await.unwrap().into_iter().map(|orphan| orphan.exchange).collect()
     }
 
@@ -54,7 +54,7 @@ async fn a_refused_submission_leaves_no_file() {
     let (queue, _) = QueueGateway::with_sent_mail("[domains.'example.org']\nmails_per_day = 9", "").await;
     queue.sql("CREATE TRIGGER refuse BEFORE INSERT ON tasks BEGIN SELECT RAISE(ABORT, 'full'); END").await;
     assert!(queue.try_sending("ben@example.net", LETTER).await.is_none());
-    assert_eq!(queue.orphaned_exchanges().await, [""; 0]);
+    assert_eq!(queue.orphaned_exchanges().await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +88,7 @@ async fn an_erasure_deletes_the_copies_of_its_letter_only() {
     ];
     others.sort();
     let mail = queue.try_sending("ben@example.net", LETTER).await.unwrap();
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     Box::pin(erasure::erase(&queue.gateway, &mail.exchange)).await.unwrap();
     assert_eq!(queue.orphaned_exchanges().await, others);
 }
@@ -102,7 +102,7 @@ async fn files_without_a_row_last_as_long_as_their_mail_could() {
         queue.clean_up_at(Timestamp::from_millis(end.millis() - 86_400_000).unwrap()).await;
         assert_eq!(queue.orphaned_exchanges().await, [exchange]);
         queue.clean_up_at(end.plus(crate::model::retention::days(1))).await;
-        assert_eq!(queue.orphaned_exchanges().await, [""; 0]);
+        assert_eq!(queue.orphaned_exchanges().await, []);
     }
 }
 
@@ -117,7 +117,7 @@ async fn an_opening_without_its_sealed_mail_is_dated_by_its_file() {
     let long_ago = SystemTime::now() - Duration::from_secs(1000 * 86_400);
     std::fs::File::open(path).unwrap().set_modified(long_ago).unwrap();
     queue.clean_up_at(days_later(93)).await;
-    assert_eq!(queue.orphaned_exchanges().await, [""; 0]);
+    assert_eq!(queue.orphaned_exchanges().await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,7 @@ use super::fixture::QueueGateway;
 use crate::admin::backup;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::perform;
-use crate::model::{Mail, Outage, OutageKind, Task};
+use crate::model::{Mail, MailAction, Outage, OutageKind};
 use crate::storage::store::heartbeats::Service;
 use crate::testing::smtp::{accept_all, serve as serve_relay};
 use crate::testing::{Provider, stored_file};
@@ -27,7 +27,7 @@ async fn an_outage_is_stated_once_the_mail_ends() {
             assert_eq!(store.database().backlog(fairpost::now()).await.unwrap().all, tasks);
         }
         assert_eq!(queue.timeline(&mail).await, ["outage", "invited"]);
-        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
         store.record_service_up(Service::Gateway, fairpost::now()).await.unwrap();
         queue.run_due().await;
         let [notice] = &queue.mails_for("")[..] else { panic!("one notification") };
@@ -65,7 +65,7 @@ async fn a_declared_outage_reissues_certificates() {
         if is_accepted {
             queue.accept(&mail).await;
         }
-        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
         queue.mails_for("");
         let before = stored_file(&queue.gateway, &mail.certificate_file()).await;
         let outage = Outage { began: minutes_ago(60), ended: fairpost::now(), reason: "DNS".to_owned() };
@@ -101,7 +101,7 @@ async fn a_late_invitation_is_reported() {
         let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
         let mail = gateway.send_to_ben("Lease").await;
         let (task, old) =
-            (Task::Deliver { mail: mail.id.clone() }, Mail { created: minutes_ago(minutes), ..mail.clone() });
+            (MailAction::Deliver.on(&mail.id), Mail { created: minutes_ago(minutes), ..mail.clone() });
         assert_eq!(perform(&gateway, &task, Some(old)).await.is_err(), is_deferred);
         assert_eq!(
             gateway.store.reports(&mail.id).await.unwrap().first().map(|report| report.kind()),
@@ -113,7 +113,7 @@ async fn a_late_invitation_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_correction_is_visible_and_removes_nothing() {
     let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     let store = queue.gateway.store.clone();
     let outage = Outage { began: minutes_ago(6000), ended: fairpost::now(), reason: "DNS".to_owned() };
     assert_eq!(store.preview_outage(&outage).await.unwrap(), store.declare_outage(&outage).await.unwrap());

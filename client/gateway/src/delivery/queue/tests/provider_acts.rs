@@ -6,7 +6,7 @@ use super::answers::PICKUP;
 use super::fixture::QueueGateway;
 use crate::delivery::queue::{perform, requests};
 use crate::delivery::support;
-use crate::model::{AddressOrDomain, Stage, Task};
+use crate::model::{AddressOrDomain, MailAction, Stage};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erased_recipient_does_not_look_silent() {
@@ -23,18 +23,18 @@ async fn an_erased_recipient_does_not_look_silent() {
     assert!(!notice.text.contains("stays open") && !notice.text.contains("eras"), "{}", notice.text);
 
     let current = queue.reload(&mail).await;
-    assert!(matches!(support::resend(&store, &mail.id).await, Err(support::Refusal::LinkDisabled)));
+    assert!(matches!(support::resend(&store, mail.id.as_str()).await, Err(support::Refusal::LinkDisabled)));
     assert!(matches!(
         requests::remind(&store, &current, fairpost::now()).await,
         Ok(requests::Reminder::Ended)
     ));
     // A worker may have read the mail before the erasure.
-    for task in [Task::Remind { mail: mail.id.clone(), number: 0 }, Task::Resend { mail: mail.id.clone() }] {
+    for task in [MailAction::Remind { number: 0 }.on(&mail.id), MailAction::Resend.on(&mail.id)] {
         let stale = crate::model::Mail { is_link_disabled: false, ..current.clone() };
         Box::pin(perform(&queue.gateway, &task, Some(stale))).await.unwrap();
     }
     assert!(queue.mails_for("").is_empty() && queue.reload(&mail).await.stage == Stage::Sent);
-    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
     assert!(queue.mails_for("anna@")[0].text.contains("We have disabled the link"));
 }
 
@@ -46,7 +46,7 @@ async fn an_erased_recipient_is_not_invited() {
     queue.run_due().await;
     assert!(queue.mails_for("ben@").is_empty());
     assert!(
-        queue.gateway.store.is_queued(&Task::Follow { mail: mail.id }).await,
+        queue.gateway.store.is_queued(&MailAction::Follow.on(&mail.id)).await,
         "the mail is still polled until its verdict"
     );
 }
@@ -75,7 +75,7 @@ async fn the_sender_learns_who_withdrew() {
         let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
         let (store, sender) = (&queue.gateway.store, AddressOrDomain::Address(mail.sender.clone()));
         match actor {
-            "support" => support::withdraw(store, &mail.id).await.unwrap(),
+            "support" => support::withdraw(store, mail.id.as_str()).await.unwrap(),
             "provider" => _ = store.withdraw_all(&sender, Timestamp::EPOCH, false).await.unwrap(),
             _ => requests::withdraw(store, &mail, None).await.unwrap(),
         }

@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::{deliver, perform, requests};
 use crate::delivery::support;
-use crate::model::{Attempt, DeliveryReport, Mail, Obstacle, Stage, Task, TimelineEventKind};
+use crate::model::{Attempt, DeliveryReport, Mail, MailAction, Obstacle, Stage, TimelineEventKind};
 use crate::testing::smtp::{accept_all, serve as serve_relay};
 use crate::testing::{gateway_with_cluster, postgres};
 
@@ -45,7 +45,7 @@ async fn with_unsent_mail() -> (QueueGateway, Mail) {
 async fn invite_after(gateway: &Gateway, mail: &Mail, hours: u64) -> anyhow::Result<()> {
     let created = Timestamp::from_seconds(fairpost::now().seconds() - hours * 3600).unwrap();
     let old = Mail { created, expires: created.plus(Span::from_seconds(86_400)), ..mail.clone() };
-    Box::pin(perform(gateway, &Task::Deliver { mail: mail.id.clone() }, Some(old))).await.map(drop)
+    Box::pin(perform(gateway, &MailAction::Deliver.on(&mail.id), Some(old))).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,7 +66,7 @@ async fn a_restored_mail_is_invited_unless_decided() {
             })
             .await;
         // Before the poll, which would end the mail first.
-        let task = Task::Reinvite { mail: mail.id.clone(), attempt: Attempt::default() };
+        let task = MailAction::Reinvite { attempt: Attempt::default() }.on(&mail.id);
         assert!(queue.gateway.store.is_queued(&task).await);
         let outcome = Box::pin(perform(&queue.gateway, &task, Some(mail.clone()))).await.unwrap();
         queue.gateway.store.complete(&task, &outcome).await.unwrap();
@@ -85,16 +85,16 @@ async fn an_act_after_a_lost_verdict_is_not_stated() {
         queue
             .restore_after(async |queue| match verdict {
                 Some(Stage::Accepted) => _ = queue.accept(&mail).await,
-                Some(_) => queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await,
+                Some(_) => queue.run_now(MailAction::Withdraw.on(&mail.id)).await,
                 None => {}
             })
             .await;
         queue.gateway.store.erase(&mail.recipient).await.unwrap();
         // Before the poll, which would end the mail first.
         let disabled = DeliveryReport::Blocked(Obstacle::LinkDisabled, String::new());
-        let task = Task::Report { mail: mail.id.clone(), report: disabled.id(Some(&[])) };
+        let task = MailAction::Report { report: disabled.id(Some(&[])) }.on(&mail.id);
         Box::pin(perform(&queue.gateway, &task, Some(queue.reload(&mail).await))).await.unwrap();
-        support::withdraw(&queue.gateway.store, &mail.id).await.unwrap();
+        support::withdraw(&queue.gateway.store, mail.id.as_str()).await.unwrap();
         queue.run_due().await;
         let (notices, steps) = (queue.mails_for("anna@"), queue.timeline(&mail).await);
         let is_notified = |words| notices.iter().any(|notice| notice.text.contains(words));
@@ -181,7 +181,7 @@ async fn only_a_submission_without_response_is_uncertain() {
         }
         invite_after(&gateway, &mail, hours).await.unwrap();
         assert_eq!(gateway.store.timeline_names(&mail.exchange).await, [expected]);
-        let is_withdrawn = gateway.store.is_queued(&Task::Withdraw { mail: mail.id }).await;
+        let is_withdrawn = gateway.store.is_queued(&MailAction::Withdraw.on(&mail.id)).await;
         assert_eq!(is_withdrawn, expected == "bounced");
     }
 }
@@ -206,7 +206,7 @@ async fn an_invitation_precedes_its_effects() {
         [(false, &["invited", "relayed"][..]), (true, &["invited", "relayed", "invited"])]
     {
         let (queue, mail) = with_unsent_mail().await;
-        let (store, task) = (&queue.gateway.store, Task::Deliver { mail: mail.id.clone() });
+        let (store, task) = (&queue.gateway.store, MailAction::Deliver.on(&mail.id));
         let outcome = Box::pin(perform(&queue.gateway, &task, Some(mail.clone()))).await.unwrap();
         store.add_timeline_entry(&mail.exchange, TimelineEventKind::Relayed, "").await.unwrap();
         let reported = fairpost::now();

@@ -6,6 +6,7 @@ use super::evidence::days_later;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup;
 use crate::delivery::retention::difference;
+use crate::model::MailId;
 use crate::model::retention::Setting;
 use crate::testing::{Provider, postgres};
 
@@ -24,7 +25,7 @@ async fn add_archived_mail(gateway: &Gateway) -> String {
     let mail = gateway.send_to_ben("Lease").await;
     let statement = "UPDATE mails SET stage = 'expired', archived = 1, expires = expires - 43200000000";
     gateway.store.execute_sql(statement).await;
-    mail.id
+    mail.id.to_string()
 }
 
 async fn warning(gateway: &Gateway, day: u64) -> String {
@@ -50,7 +51,7 @@ async fn check_periods(database: &str) {
             [200, in_force, 1],
             "{day}"
         );
-        assert_eq!(gateway.store.mail(&id).await.unwrap().is_some(), in_force == 4000, "{day}");
+        assert_eq!(gateway.store.mail(&MailId::new(&id)).await.unwrap().is_some(), in_force == 4000, "{day}");
         let message = warning(&gateway, day).await;
         assert!(message.contains(words) && message.is_empty() == words.is_empty(), "{day}: {message}");
     }
@@ -102,7 +103,8 @@ async fn a_released_archive_waits_for_its_period() {
     {
         let gateway = start_on_day(&provider, settings, 0).await;
         assert!(
-            gateway.store.mail(&id).await.unwrap().is_some() && warning(&gateway, 0).await.contains(words)
+            gateway.store.mail(&MailId::new(&id)).await.unwrap().is_some()
+                && warning(&gateway, 0).await.contains(words)
         );
         assert_eq!(gateway.config.evidence_days(), days);
     }

@@ -1,6 +1,7 @@
 //! Tests of the task runner's leases and backoff.
 
 use crate::delivery::queue::*;
+use crate::model::{MailAction, MailId};
 use crate::testing::Provider;
 
 #[test]
@@ -14,7 +15,7 @@ fn backoff_grows_up_to_an_hour() {
 async fn a_running_task_keeps_its_lease() {
     let provider = Provider::new();
     let store = provider.gateway().await.store.clone();
-    store.make_due_now(&Task::Follow { mail: "1".to_owned() }).await.unwrap();
+    store.make_due_now(&MailAction::Follow.on(&MailId::new("1"))).await.unwrap();
     let later = fairpost::now().plus(LEASE);
     let leased = store.take_tasks(fairpost::now(), 9).await.unwrap();
     store.renew(&leased[0], later).await.unwrap();
@@ -25,7 +26,7 @@ async fn a_running_task_keeps_its_lease() {
 
 #[tokio::test]
 async fn a_clock_step_repeats_no_running_task() {
-    let (provider, task) = (Provider::new(), Task::Follow { mail: "1".to_owned() });
+    let (provider, task) = (Provider::new(), MailAction::Follow.on(&MailId::new("1")));
     let store = provider.gateway().await.store.clone();
     let (mut attempts, mut running) = (RunningTasks::default(), JoinSet::<()>::new());
     for (is_hurried, days, expected) in [(true, 0, 1), (false, 1, 1), (true, 2, 2)] {
@@ -48,7 +49,7 @@ async fn a_clock_step_repeats_no_running_task() {
 async fn a_task_hurried_while_running_runs_again() {
     let (provider, now) = (Provider::new(), fairpost::now());
     let store = provider.gateway().await.store.clone();
-    let task = Task::Follow { mail: "1".to_owned() };
+    let task = MailAction::Follow.on(&MailId::new("1"));
     store.make_due_now(&task).await.unwrap();
     let later = now.plus(MAX_BACKOFF);
     for (is_hurried, expected_count) in [(true, 1), (false, 0)] {
@@ -72,7 +73,7 @@ async fn a_task_hurried_while_running_runs_again() {
 #[tokio::test]
 async fn busy_workers_leave_room_for_awaited_tasks() {
     let (mut attempts, mut running) = (RunningTasks::default(), JoinSet::<()>::new());
-    let invitation = LeasedTask { task: Task::Deliver { mail: "1".to_owned() }, tries: 1 };
+    let invitation = LeasedTask { task: MailAction::Deliver.on(&MailId::new("1")), tries: 1 };
     attempts.start(&invitation, || running.spawn(std::future::pending()));
     for (running, spare, expected) in [(1, 0, [16, 2, 16]), (40, 3, [5, 0, 0]), (32, 8, [8, 2, 8])] {
         let Capacity { total, bulk_mails, background } = attempts.capacity(running, spare, 3);

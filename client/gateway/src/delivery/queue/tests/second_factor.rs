@@ -31,7 +31,7 @@ async fn an_export_without_content_decrypts_no_invitation() {
         let filter = MailFilter::default();
         Box::pin(export(&queue.gateway, &owner, &filter, has_content, directory.path())).await.unwrap();
         let mut paths = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path());
-        let files = paths.find(|path| path.to_str().unwrap().ends_with(&mail.id)).unwrap();
+        let files = paths.find(|path| path.to_str().unwrap().ends_with(mail.id.as_str())).unwrap();
         let read = |name| fs::read(files.join(name)).unwrap();
         let json: serde_json::Value = serde_json::from_slice(&read("mail.json")).unwrap();
         assert_eq!([&json["reference"], &json["timeline"][0]["type"]], ["-17", "invited"]);

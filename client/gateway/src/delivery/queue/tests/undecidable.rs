@@ -3,7 +3,7 @@
 use super::evidence::days_later;
 use super::fixture::QueueGateway;
 use crate::delivery::queue::cleanup;
-use crate::model::{MailObject, Stage, Task};
+use crate::model::{MailAction, MailObject, Stage};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_sender_of_an_undecidable_mail_is_notified_once() {
@@ -46,7 +46,7 @@ async fn a_late_proof_outlasts_the_content() {
         queue.sql(&format!("DELETE FROM mails WHERE id <> '{}'", mail.id)).await;
         queue.accept(&mail).await;
         *queue.cluster.without_epoch.lock().unwrap() = 4;
-        queue.run_now(Task::Follow { mail: mail.id.clone() }).await;
+        queue.run_now(MailAction::Follow.on(&mail.id)).await;
         queue.mails_for("");
         cleanup::remove_old(&queue.gateway, days_later(day)).await.unwrap();
         for file in [mail.opening_file(), mail.sealed_file()] {
@@ -92,5 +92,5 @@ async fn erasure_waits_for_mark_notice_and_week() {
     assert!(
         store.mail(&mail.id).await.unwrap().is_none() && store.reports(&mail.id).await.unwrap().is_empty()
     );
-    assert!(!store.is_queued(&Task::Follow { mail: mail.id.clone() }).await);
+    assert!(!store.is_queued(&MailAction::Follow.on(&mail.id)).await);
 }

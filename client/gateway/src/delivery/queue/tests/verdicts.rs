@@ -13,12 +13,12 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::notify;
 use crate::delivery::queue::poll_mail_outcome::poll;
 use crate::delivery::queue::withdraw::withdraw;
-use crate::model::{Stage, Task, TaskOutcome};
+use crate::model::{MailAction, Stage, TaskOutcome};
 
 impl QueueGateway {
     /// Stores a task's outcome, as the queue does, and returns the mail's new stage.
     async fn complete(&mut self, outcome: TaskOutcome) -> Stage {
-        let task = Task::Follow { mail: self.mail.id.clone() };
+        let task = MailAction::Follow.on(&self.mail.id);
         self.gateway.store.complete(&task, &outcome).await.unwrap();
         self.mail = self.gateway.store.expect_mail(&self.mail.id).await;
         self.mail.stage
@@ -50,7 +50,7 @@ impl QueueGateway {
         assert_eq!(mail.subject(), Some(format!("{outcome}: Kündigung").as_str()));
         assert_eq!(mail.in_reply_to().and_then(|ids| ids.first()), Some("one@example.org"));
         assert!(
-            !mail.message_id().unwrap().contains(&self.mail.id),
+            !mail.message_id().unwrap().contains(self.mail.id.as_str()),
             "the ID stays secret: it authenticates bounces"
         );
         mail.attachments().next().map(|attached| {

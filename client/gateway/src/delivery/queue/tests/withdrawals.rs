@@ -8,7 +8,7 @@ use super::answers::PICKUP;
 use super::fixture::QueueGateway;
 use crate::delivery::queue::{perform, requests};
 use crate::delivery::support;
-use crate::model::{AddressOrDomain, Mail, Stage, Task};
+use crate::model::{AddressOrDomain, Mail, MailAction, Stage};
 use crate::testing::send;
 
 const TEXT: &str = "The lease ends.";
@@ -32,7 +32,7 @@ async fn a_queued_withdrawal_precedes_the_receipt() {
             store.mark_undeliverable(&mail.id, "550 unknown").await.unwrap();
         }
         match actor {
-            "support" => support::withdraw(store, &mail.id).await.unwrap(),
+            "support" => support::withdraw(store, mail.id.as_str()).await.unwrap(),
             "provider" => assert_eq!(store.withdraw_all(&sender, Timestamp::EPOCH, false).await.unwrap(), 2),
             _ => requests::withdraw(store, &mail, None).await.unwrap(),
         }
@@ -72,9 +72,7 @@ async fn a_queued_withdrawal_precedes_the_invitation() {
         requests::withdraw(&queue.gateway.store, &mail, None).await.unwrap();
         // The second time, a worker has read the mail before the withdrawal's task ran.
         for _ in 0..2 {
-            perform(&queue.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone()))
-                .await
-                .unwrap();
+            perform(&queue.gateway, &MailAction::Deliver.on(&mail.id), Some(mail.clone())).await.unwrap();
             assert_eq!(queue.mails_for("ben@").len(), invitations, "{cluster:?}");
             queue.run_due().await;
             queue.mails_for("");

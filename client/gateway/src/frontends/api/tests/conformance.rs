@@ -231,7 +231,8 @@ async fn every_example_of_a_request_succeeds() {
         let Some(media) = operation["requestBody"]["content"].get("application/json") else { continue };
         let in_query = operation["parameters"].as_array().unwrap().iter().filter(|one| one["in"] == "query");
         let query = in_query.filter_map(|one| Some(format!("{}={}", one["name"], one.get("example")?)));
-        let path = format!("{}?{}", path.replace("{id}", &mail.id), query.collect::<Vec<_>>().join("&"));
+        let path =
+            format!("{}?{}", path.replace("{id}", mail.id.as_str()), query.collect::<Vec<_>>().join("&"));
         let from_fields = media["schema"].get("$ref").map(|_| build_example(&document, &media["schema"]));
         for body in from_fields.iter().chain([media.get("example").unwrap()]) {
             let response = api.post(&path.replace('"', ""), body).await;

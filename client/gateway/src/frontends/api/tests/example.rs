@@ -12,7 +12,7 @@ use tokio::process::Command;
 use super::ApiGateway;
 use super::webhooks::Receiver;
 use crate::delivery::gateway::Gateway;
-use crate::model::{Stage, Task, TaskOutcome};
+use crate::model::{MailAction, Stage, Task, TaskOutcome};
 use crate::testing::serve_http;
 
 const CERTIFICATE: &[u8] = b"%PDF-1.7 certificate";
@@ -22,17 +22,17 @@ async fn fake_queue(gateway: Arc<Gateway>) {
     loop {
         let now = fairpost::now();
         for leased in gateway.store.take_tasks(now, 10).await.unwrap() {
-            let mail = gateway.store.expect_mail(leased.task.mail()).await;
+            let mail = gateway.store.expect_mail(leased.task.mail().unwrap()).await;
             let reached = |stage| TaskOutcome::Reached { stage, at: Some(now) };
             let outcome = match &leased.task {
-                Task::Deliver { .. } => TaskOutcome::Reached { stage: Stage::Sent, at: None },
-                Task::Follow { .. } if mail.recipient.as_str() == "ben@example.net" => {
+                Task::Mail(_, MailAction::Deliver) => TaskOutcome::Reached { stage: Stage::Sent, at: None },
+                Task::Mail(_, MailAction::Follow) if mail.recipient.as_str() == "ben@example.net" => {
                     let certificate = Spool::of(CERTIFICATE).unwrap();
                     gateway.store.files().put(&mail.certificate_file(), certificate).await.unwrap();
                     reached(Stage::Accepted)
                 }
-                Task::Withdraw { .. } => reached(Stage::Withdrawn),
-                Task::Call { stage, .. } => {
+                Task::Mail(_, MailAction::Withdraw) => reached(Stage::Withdrawn),
+                Task::Mail(_, MailAction::Call { stage }) => {
                     // As the pickup pages do. The first poll would take a minute.
                     gateway.store.poll_exchange_now(&mail.exchange).await.unwrap();
                     gateway.webhooks.deliver_event(&mail, *stage, fairpost::now()).await.unwrap()

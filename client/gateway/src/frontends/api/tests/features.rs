@@ -4,7 +4,7 @@ use axum::http::Method;
 use serde_json::{Value, json};
 
 use super::ApiGateway;
-use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{Exchange, MailAction, MailId, Stage, TaskOutcome, TimelineEventKind};
 use crate::testing::serve_http;
 
 pub(super) fn mail(overrides: Value) -> Value {
@@ -100,7 +100,7 @@ async fn events_are_listed_for_their_owner() {
         api.add_mail("bea@example.com", Stage::Sealed, 0).await,
     );
     for (mail, stage) in [(&own, Stage::Sent), (&other, Stage::Sent), (&own, Stage::Withdrawn)] {
-        api.gateway.store.set_stage(Task::Follow { mail: mail.id.clone() }, stage).await;
+        api.gateway.store.set_stage(MailAction::Follow.on(&mail.id), stage).await;
     }
     let next = api.get("/v1/events?limit=1").await.text("next");
     assert_eq!(values(&api, "/v1/events", "events", "type").await, ["mail.withdrawn", "mail.sent"]);
@@ -139,9 +139,9 @@ async fn webhooks_are_tested_rolled_and_resent() {
 
     let (mail, store) = (api.add_mail("anna@example.org", Stage::Sealed, 0).await, &api.gateway.store);
     let (call, event) =
-        (Task::Call { mail: mail.id.clone(), stage: Stage::Sent }, format!("evt_{}_sent", mail.id));
+        (MailAction::Call { stage: Stage::Sent }.on(&mail.id), format!("evt_{}_sent", mail.id));
     assert_eq!(post(&format!("events/{event}/resend")).await.status, 404);
-    store.set_stage(Task::Deliver { mail: mail.id.clone() }, Stage::Sent).await;
+    store.set_stage(MailAction::Deliver.on(&mail.id), Stage::Sent).await;
     store.complete(&call, &TaskOutcome::Done).await.unwrap();
     assert_eq!(post(&format!("events/{event}/resend")).await.status, 202);
     assert!(store.is_queued(&call).await);
@@ -155,10 +155,16 @@ async fn reminders_on_request_are_limited() {
     let (sent, store) = (api.post("/v1/mails", &mail(json!({}))).await, &api.gateway.store);
     let remind = async |id: &str| api.post(&format!("/v1/mails/{id}/remind"), &json!({})).await;
     assert_eq!(remind(&sent.text("id")).await.status, 202);
-    assert!(store.is_queued(&Task::Remind { mail: sent.text("id"), number: 5 }).await);
-    store.add_timeline_entry(&sent.text("exchange"), TimelineEventKind::Reminded, "5").await.unwrap();
+    assert!(store.is_queued(&MailAction::Remind { number: 5 }.on(&MailId::new(sent.text("id")))).await);
+    store
+        .add_timeline_entry(&Exchange::new(sent.text("exchange")), TimelineEventKind::Reminded, "5")
+        .await
+        .unwrap();
     assert_eq!(remind(&sent.text("id")).await.problem().0, 429);
-    assert_eq!(remind(&api.add_mail("anna@example.org", Stage::Accepted, 0).await.id).await.problem().0, 409);
+    assert_eq!(
+        remind(api.add_mail("anna@example.org", Stage::Accepted, 0).await.id.as_str()).await.problem().0,
+        409
+    );
 }
 
 #[tokio::test]
@@ -167,7 +173,7 @@ async fn posting_and_opening_are_the_senders_alone() {
     let id = api.post("/v1/mails", &mail(json!({}))).await.text("id");
     let path = |file: &str| format!("/v1/mails/{id}/{file}");
     assert_eq!(api.get(&path("posting")).await.problem().1, "not_ready");
-    let stored = api.gateway.store.expect_mail(&id).await;
+    let stored = api.gateway.store.expect_mail(&MailId::new(&id)).await;
     api.gateway.store.add_posting_proof(&stored, stored.created, b"proof").await.unwrap();
     assert_eq!(api.get(&path("posting")).await.body, b"proof");
     assert!(String::from_utf8_lossy(&api.get(&path("opening")).await.body).contains("June."));

@@ -22,7 +22,7 @@ use crate::delivery::queue::{self, cleanup};
 use crate::frontends::api::keys;
 use crate::frontends::lmtp;
 use crate::model::retention::days;
-use crate::model::{KeyPurpose, Mail};
+use crate::model::{Exchange, KeyPurpose, Mail, MailId};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{GatewayBuilder, Provider, address};
 
@@ -103,7 +103,7 @@ impl Firms {
         let letter = json!({"from": ANNA, "to": to, "subject": SUBJECT, "text": TEXT});
         fields.as_object_mut().unwrap().extend(letter.as_object().unwrap().clone());
         let response = self.api.post("/v1/mails", &fields).await;
-        self.api.gateway.store.expect_mail(&response.text("id")).await
+        self.api.gateway.store.expect_mail(&MailId::new(response.text("id"))).await
     }
 
     /// Sends a mail from Anna to Bea.
@@ -134,13 +134,13 @@ impl Firms {
     }
 
     /// Passes a sealed mail to the inbound port, after these header `fields`. Returns its id.
-    pub(super) async fn pass_inbound(&self, part: &[u8], fields: &str) -> String {
+    pub(super) async fn pass_inbound(&self, part: &[u8], fields: &str) -> Exchange {
         let sealed = SealedMail::read(part).unwrap();
         let message =
             MessageBuilder::new().attachment(fairpost::internal::mail::MEDIA_TYPE, "message.fairpost", part);
         let message = format!("{fields}{}", message.write_to_string().unwrap());
         self.pass_message(sealed.terms().recipient.address.as_str(), &message).await;
-        sealed.exchange().to_string()
+        sealed.exchange().into()
     }
 
     pub(super) async fn pass_message(&self, to: &str, message: &str) {
@@ -158,12 +158,12 @@ impl Firms {
     }
 
     /// A mail from Eve to Bea arrives. Returns its id.
-    pub(super) async fn arrive(&self) -> String {
+    pub(super) async fn arrive(&self) -> Exchange {
         self.pass_inbound(&self.seal_outside(BEA, None), "").await
     }
 
     /// One mail from Anna and one from Eve, which Bea's program has accepted.
-    pub(super) async fn accepted_mails(&self) -> (Mail, String) {
+    pub(super) async fn accepted_mails(&self) -> (Mail, Exchange) {
         let (sent, inbound) = (self.send().await, self.arrive().await);
         for id in [&sent.exchange, &inbound] {
             assert_eq!(self.answer(id, "accept").await.status, 200);
@@ -183,22 +183,22 @@ impl Firms {
         self.call_with(&self.receiving_key, Method::GET, &format!("/v1/received{path}"), "").await
     }
 
-    pub(super) async fn answer(&self, id: &str, action: &str) -> ApiResponse {
+    pub(super) async fn answer(&self, id: &Exchange, action: &str) -> ApiResponse {
         self.call_with(&self.receiving_key, Method::POST, &format!("/v1/received/{id}/{action}"), "").await
     }
 
-    pub(super) async fn listed_ids(&self) -> Vec<String> {
-        ids(&self.get("?limit=100").await)
+    pub(super) async fn listed_ids(&self) -> Vec<Exchange> {
+        ids(&self.get("?limit=100").await).into_iter().map(Exchange::new).collect()
     }
 
-    pub(super) async fn can_read(&self, id: &str) -> bool {
+    pub(super) async fn can_read(&self, id: &Exchange) -> bool {
         let response = self.get(&format!("/{id}/letter")).await;
         assert_eq!(self.get(&format!("/{id}")).await.json()["has_letter"] == true, response.status == 200);
         String::from_utf8_lossy(&response.body).contains(TEXT)
     }
 
     /// The verified verdict of the recipient's certificate, and whether the letter or its key is inside.
-    pub(super) async fn certificate(&self, id: &str) -> (Verdict, bool) {
+    pub(super) async fn certificate(&self, id: &Exchange) -> (Verdict, bool) {
         let response = self.get(&format!("/{id}/certificate")).await;
         assert_eq!(response.status, 200, "{}", response.json());
         self.verify(&response.body)
@@ -212,11 +212,11 @@ impl Firms {
     }
 
     /// The directories of the file store that have a file of this exchange.
-    pub(super) async fn stored_files(&self, exchange: &str) -> Vec<&'static str> {
+    pub(super) async fn stored_files(&self, exchange: &Exchange) -> Vec<&'static str> {
         let mut found = Vec::new();
         for directory in ["certificates", "evidence", "openings", "proofs", "sealed"] {
             let names = self.api.gateway.store.files().list(directory).await.unwrap();
-            found.extend(names.iter().any(|name| name.contains(exchange)).then_some(directory));
+            found.extend(names.iter().any(|name| name.contains(exchange.as_str())).then_some(directory));
         }
         found
     }

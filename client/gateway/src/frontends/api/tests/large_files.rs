@@ -12,8 +12,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::features::mail;
 use super::{ApiGateway, ApiResponse};
 use crate::delivery::certify_mail::max_attachment_bytes;
-use crate::model::Stage;
 use crate::model::custody::MailFile;
+use crate::model::{Exchange, MailAction, MailId, Stage};
 use crate::storage::files::SpooledBuffer;
 use crate::testing::stored_file;
 
@@ -50,7 +50,7 @@ async fn uploaded_files_arrive_unchanged() {
         mail(json!({"attachments": [{"content": BASE64_STANDARD.encode(&file), "name": "Pläne.zip"}]}));
     let batch = upload(&api, "1", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.json();
     for sent in [&api.post("/v1/mails", &json).await.json(), &batch["mails"][1]] {
-        let stored = api.gateway.store.expect_mail(sent["id"].as_str().unwrap()).await;
+        let stored = api.gateway.store.expect_mail(&MailId::new(sent["id"].as_str().unwrap())).await;
         let [listed] = &stored.options.attachments.files[..] else { panic!("one file") };
         assert_eq!(
             (listed.name.as_deref(), Digest::new(listed.sha256)),
@@ -101,9 +101,9 @@ async fn check_quota(database: &str) {
     assert_eq!(api.post("/v1/mails", &mail(json!({}))).await.status, 201);
     assert_eq!(store.stored_bytes("example.com").await.unwrap(), 0);
 
-    store.set_stage(crate::model::Task::Follow { mail: first.clone() }, crate::model::Stage::Expired).await;
+    store.set_stage(MailAction::Follow.on(&MailId::new(&first)), crate::model::Stage::Expired).await;
     store.execute_sql("DELETE FROM tasks").await;
-    store.archive(&store.expect_mail(&first).await.exchange).await;
+    store.archive(&store.expect_mail(&MailId::new(&first)).await.exchange).await;
     assert_eq!(store.stored_bytes("example.org").await.unwrap(), 0);
     let (one, other) = tokio::join!(upload(&api, "3", json!({}), &file), upload(&api, "4", json!({}), &file));
     assert!(
@@ -140,9 +140,9 @@ async fn broken_submissions_leave_nothing() {
 
     // A gateway that is killed before it records a mail leaves its size and its file behind.
     let recorded = api.add_mail("anna@example.org", Stage::Sent, 0).await;
-    for exchange in ["killed", &recorded.exchange] {
-        store.count_mail_size(exchange, "example.org", 7).await.unwrap();
-        store.files().put(&MailFile::Sealed.name(exchange), vec![0]).await.unwrap();
+    for exchange in ["killed", recorded.exchange.as_str()] {
+        store.count_mail_size(&Exchange::new(exchange), "example.org", 7).await.unwrap();
+        store.files().put(&MailFile::Sealed.name(&Exchange::new(exchange)), vec![0]).await.unwrap();
     }
     for (hours, bytes) in [(1, 14), (7, 7)] {
         store

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::ApiGateway;
 use super::idempotency::{new_mail, send};
 use super::webhooks::{Receiver, add_webhook, run_calls};
-use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
+use crate::model::{AddressOrDomain, Mail, MailAction, MailId, Stage, TaskOutcome};
 use crate::storage::store::closed_accounts::Closing;
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::storage::store::personal_data_erasure::PersonalData;
@@ -17,7 +17,7 @@ const DOMAIN: &str = "example.org";
 
 /// Sends a mail, always with the same idempotency key.
 async fn send_mail(api: &ApiGateway) -> Mail {
-    api.gateway.store.expect_mail(&send(api, "1", &new_mail()).await.text("id")).await
+    api.gateway.store.expect_mail(&MailId::new(send(api, "1", &new_mail()).await.text("id"))).await
 }
 
 async fn check_new_owner(database: &str) {
@@ -52,14 +52,14 @@ async fn check_new_owner(database: &str) {
     let (old, new) = (store.expect_mail(&old.id).await, send_mail(&api).await);
     for mail in [&old, &new] {
         let reached = TaskOutcome::Reached { stage: Stage::Sent, at: None };
-        store.complete(&Task::Deliver { mail: mail.id.clone() }, &reached).await.unwrap();
+        store.complete(&MailAction::Deliver.on(&mail.id), &reached).await.unwrap();
         run_calls(&api, mail, Stage::Sent, now()).await;
     }
-    assert!(String::from_utf8_lossy(&new_hook.next_call().await.1).contains(&new.id));
+    assert!(String::from_utf8_lossy(&new_hook.next_call().await.1).contains(new.id.as_str()));
     assert!(old_hook.is_quiet().await && new_hook.is_quiet().await);
     for list in ["/v1/mails", "/v1/events"] {
         let text = api.get(list).await.json().to_string();
-        assert!(text.contains(&new.id) && !text.contains(&old.id), "{text}");
+        assert!(text.contains(new.id.as_str()) && !text.contains(old.id.as_str()), "{text}");
     }
     for (method, suffix) in [(Method::GET, ""), (Method::GET, "/opening"), (Method::POST, "/withdraw")] {
         assert_eq!(api.request(method, &format!("/v1/mails/{}{suffix}", old.id), &[], "").await.status, 404);

@@ -28,7 +28,7 @@ async fn pages_hold_each_mail_once() {
         path = format!("/v1/mails?limit=2&cursor={next}");
     }
     mails.sort_by_key(|mail| std::cmp::Reverse((mail.created, mail.id.clone())));
-    assert_eq!(seen, mails.into_iter().map(|mail| mail.id).collect::<Vec<_>>());
+    assert_eq!(seen, mails.into_iter().map(|mail| mail.id.to_string()).collect::<Vec<_>>());
 }
 
 #[tokio::test]
@@ -36,7 +36,7 @@ async fn mails_are_listed_by_stage() {
     let api = ApiGateway::new().await;
     api.add_mail("anna@example.org", Stage::Sent, 0).await;
     let accepted = api.add_mail("bob@example.org", Stage::Accepted, 1).await;
-    assert_eq!(ids(&api.get("/v1/mails?stage=accepted").await.json()), [accepted.id]);
+    assert_eq!(ids(&api.get("/v1/mails?stage=accepted").await.json()), [accepted.id.as_str()]);
     for wrong in ["stage=open", "limit=0", "limit=101", "cursor=abc"] {
         assert_eq!(
             api.get(&format!("/v1/mails?{wrong}")).await.problem(),
@@ -62,7 +62,7 @@ async fn others_mails_are_not_found() {
     for part in ["", "/certificate", "/proof", "/sealed"] {
         let response = api.get(&format!("/v1/mails/{}{part}", mail.id)).await;
         assert_eq!(response.problem(), unknown.problem(), "{part}");
-        let detail = response.text("detail").replace(&mail.id, "0123456789abcdef0123456789abcdef");
+        let detail = response.text("detail").replace(mail.id.as_str(), "0123456789abcdef0123456789abcdef");
         assert_eq!(detail, unknown.text("detail"));
     }
     let response = api.request(Method::POST, &format!("/v1/mails/{}/withdraw", mail.id), &[], "").await;

@@ -17,7 +17,7 @@ async fn record(database: impl Executor<'_, Database = Any>, mail: &Mail, time: 
 async fn add_event(api: &ApiGateway, sender: &str, time: i64) -> String {
     let mail = api.add_mail(sender, Stage::Sent, 0).await;
     record(&*api.gateway.store.database().pool(), &mail, time).await;
-    mail.id
+    mail.id.to_string()
 }
 
 /// The mails of the next two events.
@@ -79,7 +79,7 @@ async fn postgresql_shows_an_event_that_commits_late() {
     let quick = add_event(&api, "anna@example.org", 2).await;
     assert_eq!(poll(&api, &mut after).await, [quick]);
     transaction.commit().await.unwrap();
-    assert_eq!(poll(&api, &mut after).await, [slow.id]);
+    assert_eq!(poll(&api, &mut after).await, [slow.id.as_str()]);
 }
 
 #[tokio::test]

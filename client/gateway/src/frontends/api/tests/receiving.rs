@@ -15,7 +15,7 @@ use crate::delivery::queue::cleanup::run_cleanup;
 use crate::delivery::received::enter_sent_mail;
 use crate::frontends::api::{openapi, routes};
 use crate::model::custody::MailFile;
-use crate::model::{Mail, ReceivedMail, Stage, TimelineEventKind};
+use crate::model::{Exchange, Mail, ReceivedMail, Stage, TimelineEventKind};
 use crate::testing::{address, postgres, stored_file};
 
 const CALLS: [(Method, &str); 5] = [
@@ -32,7 +32,7 @@ fn problem(status: u16, code: &str) -> (u16, String) {
 
 impl Firms {
     /// A mail from Eve that is encrypted to Bea's key.
-    async fn arrive_for_key(&self) -> String {
+    async fn arrive_for_key(&self) -> Exchange {
         let bea = self.api.gateway.customers.identity(&address(BEA)).await.unwrap();
         let card = Card::parse(&bea.card(fairpost::now()).unwrap()).unwrap();
         self.pass_inbound(&self.seal_outside(BEA, Some(&card)), "").await
@@ -56,7 +56,7 @@ async fn receive_and_file(firms: &Firms) {
             found.extend(ids(&page));
         }
     };
-    let mut sorted = mails.to_vec();
+    let mut sorted = mails.each_ref().map(Exchange::as_str);
     sorted.sort();
     assert_eq!(poll().await, sorted);
     firms.run_tasks().await;
@@ -146,8 +146,11 @@ async fn nothing_of_an_unaccepted_letter_is_served_or_exported() {
     ] {
         assert_eq!(firms.get(&format!("/{id}/letter")).await.problem(), problem(409, "not_accepted"));
         assert_eq!(firms.certificate(id).await, (verdict, false));
-        assert_eq!(export[id].keys().collect::<Vec<_>>(), ["certificate.pdf", "mail.json", "proof.cbor"]);
-        assert_eq!(firms.verify(&export[id]["certificate.pdf"]), (verdict, false));
+        assert_eq!(
+            export[id.as_str()].keys().collect::<Vec<_>>(),
+            ["certificate.pdf", "mail.json", "proof.cbor"]
+        );
+        assert_eq!(firms.verify(&export[id.as_str()]["certificate.pdf"]), (verdict, false));
     }
 }
 
@@ -176,12 +179,15 @@ async fn a_second_factor_holds_against_keys_and_exports() {
     assert_eq!(firms.get(&format!("/{id}/letter")).await.problem(), problem(403, "needs_recipient"));
     assert_eq!(firms.certificate(id).await, (Verdict::Released, false));
     let export = firms.export(true).await;
-    assert!(!export[id].contains_key("letter.eml") && !firms.verify(&export[id]["certificate.pdf"]).1);
+    assert!(
+        !export[id.as_str()].contains_key("letter.eml")
+            && !firms.verify(&export[id.as_str()]["certificate.pdf"]).1
+    );
 
     // Up to 0.8.0, such a mail had CMP1, under which the certificate's token decrypts the invitation's attachment.
     gateway.store.execute_sql("UPDATE received_mails SET protocol = 1").await;
     assert_eq!(firms.get(&format!("/{id}/certificate")).await.problem(), problem(403, "needs_recipient"));
-    assert_eq!(firms.export(true).await[id].keys().collect::<Vec<_>>(), ["mail.json"]);
+    assert_eq!(firms.export(true).await[id.as_str()].keys().collect::<Vec<_>>(), ["mail.json"]);
 
     // The letter outlives its sender, and so does its second factor.
     gateway.store.erase(&mail.sender).await.unwrap();
@@ -368,7 +374,10 @@ async fn only_a_receiving_keys_webhook_gets_received_mail() {
             &event,
             "event",
         );
-        assert_eq!([&event["type"], &event["data"]["id"], &event["data"]["stage"]], [kind, &id, stage]);
+        assert_eq!(
+            [&event["type"], &event["data"]["id"], &event["data"]["stage"]],
+            [kind, id.as_str(), stage]
+        );
         assert!(!event.to_string().contains(TEXT));
         firms.answer(&id, "accept").await;
     }
@@ -417,7 +426,12 @@ async fn a_restore_hides_no_mail_from_a_program() {
     Box::pin(run_cleanup(gateway)).await.unwrap();
     firms.run_tasks().await;
     let changed = ids(&firms.get(&format!("?after={position}")).await);
-    assert!(changed.len() == 2 && changed.contains(&answered) && changed.contains(&with_file), "{changed:?}");
+    assert!(
+        changed.len() == 2
+            && changed.contains(&answered.to_string())
+            && changed.contains(&with_file.to_string()),
+        "{changed:?}"
+    );
     assert!(firms.can_read(&answered).await);
 
     // The invitation from the mailbox brings the other one back, and changes nothing the second time.

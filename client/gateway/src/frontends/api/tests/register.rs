@@ -18,10 +18,13 @@ async fn received_evidence_outlasts_the_content_and_is_exported() {
     let ((sent, inbound), gateway) = (firms.accepted_mails().await, &firms.api.gateway);
     let (full, without_content) = (firms.export(true).await, firms.export(false).await);
     for id in [&sent.exchange, &inbound] {
-        assert!(String::from_utf8_lossy(&full[id]["letter.eml"]).contains(TEXT));
-        assert_eq!(firms.verify(&full[id]["certificate.pdf"]), (Verdict::Released, true));
-        assert!(!without_content[id].contains_key("letter.eml"));
-        assert_eq!(firms.verify(&without_content[id]["certificate.pdf"]), (Verdict::Released, false));
+        assert!(String::from_utf8_lossy(&full[id.as_str()]["letter.eml"]).contains(TEXT));
+        assert_eq!(firms.verify(&full[id.as_str()]["certificate.pdf"]), (Verdict::Released, true));
+        assert!(!without_content[id.as_str()].contains_key("letter.eml"));
+        assert_eq!(
+            firms.verify(&without_content[id.as_str()]["certificate.pdf"]),
+            (Verdict::Released, false)
+        );
     }
     // A lower period has to wait, and counts each mail once.
     let in_a_year = fairpost::now().plus(days(365));
@@ -38,7 +41,7 @@ async fn received_evidence_outlasts_the_content_and_is_exported() {
         assert!(!firms.can_read(id).await);
         assert_eq!(firms.stored_files(id).await, EVIDENCE);
         assert_eq!(firms.certificate(id).await, (Verdict::Released, false));
-        assert_eq!(firms.verify(&export[id]["certificate.pdf"]), (Verdict::Released, false));
+        assert_eq!(firms.verify(&export[id.as_str()]["certificate.pdf"]), (Verdict::Released, false));
     }
 
     assert!(gateway.store.orphans().await.unwrap().is_empty());
@@ -51,7 +54,7 @@ async fn received_evidence_outlasts_the_content_and_is_exported() {
     assert!(stored_file(&restored, &MailFile::Evidence.name(&inbound)).await.is_some());
 
     firms.clean_up_after(3700).await;
-    assert_eq!(firms.listed_ids().await, [""; 0]);
+    assert_eq!(firms.listed_ids().await, []);
     for id in [&sent.exchange, &inbound] {
         assert!(firms.stored_files(id).await.is_empty() && gateway.store.timeline_names(id).await.is_empty());
     }
@@ -92,7 +95,7 @@ async fn neither_partys_erasure_removes_the_others_evidence() {
             assert_eq!(firms.certificate(&declined.exchange).await, (Verdict::Refused, false));
             assert_eq!(firms.stored_files(&declined.exchange).await, EVIDENCE);
         } else {
-            assert_eq!(firms.listed_ids().await, [""; 0]);
+            assert_eq!(firms.listed_ids().await, []);
             assert!(firms.stored_files(&inbound).await.is_empty());
             for (mail, verdict) in [(&accepted, Verdict::Released), (&declined, Verdict::Refused)] {
                 let certificate = firms.api.get(&format!("/v1/mails/{}/certificate", mail.id)).await;

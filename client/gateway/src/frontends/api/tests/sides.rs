@@ -13,7 +13,7 @@ use crate::delivery::answer::cluster_and_smtp_calls::RecipientRequest;
 use crate::delivery::answer::sign_receipt_or_refusal::{Credentials, submit_answer};
 use crate::delivery::support;
 use crate::frontends::api::keys::read_owner;
-use crate::model::Mail;
+use crate::model::{Exchange, Mail};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::address;
 
@@ -69,7 +69,7 @@ impl Firms {
     }
 
     /// `party` is an owner, and which of its domain's closed accounts is meant: 0 for none.
-    async fn export_one(&self, party: Option<(&str, u32)>, exchange: &str) -> anyhow::Result<Exported> {
+    async fn export_one(&self, party: Option<(&str, u32)>, exchange: &Exchange) -> anyhow::Result<Exported> {
         let (gateway, directory) = (&self.api.gateway, tempfile::tempdir().unwrap());
         let owner = party.map(|(owner, _)| read_owner(owner).unwrap());
         let party = match owner.as_ref().zip(party) {
@@ -115,7 +115,7 @@ async fn a_recipients_export_has_no_more_than_his_page() {
             match stage {
                 "accepted" => firms.answer_on_page(&mail, RecipientRequest::Accept).await,
                 "refused" => firms.answer_on_page(&mail, RecipientRequest::Decline).await,
-                "withdrawn" => support::withdraw(&firms.api.gateway.store, &mail.id).await.unwrap(),
+                "withdrawn" => support::withdraw(&firms.api.gateway.store, mail.id.as_str()).await.unwrap(),
                 _ => {}
             }
             firms.run_tasks().await;
@@ -217,10 +217,10 @@ async fn an_outsiders_mails_are_found_in_both_directions() {
     let (_, from_eve) = firms.accepted_mails().await;
     let to_eve = firms.submit("eve@example.net", json!({})).await.exchange;
     firms.run_tasks().await;
-    assert_eq!(store.exchanges_to(&eve, 9).await.unwrap(), [to_eve.as_str()]);
+    assert_eq!(store.exchanges_to(&eve, 9).await.unwrap(), std::slice::from_ref(&to_eve));
     // Only the register has the mail once its content is deleted.
     for days in [0, 200] {
         firms.clean_up_after(days).await;
-        assert_eq!(store.exchanges_from_or_to(&eve, 9).await.unwrap(), [to_eve.as_str(), &from_eve]);
+        assert_eq!(store.exchanges_from_or_to(&eve, 9).await.unwrap(), [to_eve.clone(), from_eve.clone()]);
     }
 }

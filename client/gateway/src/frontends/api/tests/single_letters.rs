@@ -9,13 +9,13 @@ use crate::admin::{backup, export};
 use crate::delivery::{erasure, queue, support};
 use crate::frontends::api::keys::read_owner;
 use crate::model::custody::MailFile;
-use crate::model::reference;
 use crate::model::retention::days;
+use crate::model::{Exchange, reference};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{address, stored_file};
 
 impl Firms {
-    pub(super) async fn erase(&self, exchange: &str) -> anyhow::Result<()> {
+    pub(super) async fn erase(&self, exchange: &Exchange) -> anyhow::Result<()> {
         Box::pin(erasure::expect_erasable(&self.api.gateway, exchange)).await?;
         Box::pin(erasure::erase(&self.api.gateway, exchange)).await
     }
@@ -99,7 +99,7 @@ async fn an_open_mail_is_not_erased_and_no_key_erases() {
         assert!(firms.erase(id).await.unwrap_err().to_string().contains("still open"));
         assert!(firms.stored_files(id).await.contains(&"sealed"));
     }
-    support::withdraw(&firms.api.gateway.store, &sent.id).await.unwrap();
+    support::withdraw(&firms.api.gateway.store, sent.id.as_str()).await.unwrap();
     firms.run_tasks().await;
     let path = format!("/v1/mails/{}", sent.id);
     assert_eq!(firms.api.request(Method::DELETE, &path, &[], "").await.status, 405);
@@ -134,7 +134,7 @@ pub(super) async fn hold_and_erase(firms: &Firms) {
         store.lift_hold(id).await.unwrap();
     }
     firms.erase(&inbound).await.unwrap();
-    assert!(!firms.export(true).await[&inbound].contains_key("letter.eml"));
+    assert!(!firms.export(true).await[inbound.as_str()].contains_key("letter.eml"));
     store.close_account("example.com").await.unwrap();
     let former_owner = store.choose_tenure("example.com", true, Some(1)).await.unwrap();
     store.erase_in(&read_owner("example.com").unwrap(), former_owner).await.unwrap();
@@ -164,7 +164,7 @@ async fn an_export_can_have_one_letter() {
         (read_owner(ANNA).unwrap(), gateway.store.ownership_period("example.org", 0).await.unwrap());
     for (id, party, expected) in [(sent.exchange, Some((&anna, tenure)), (1, 0)), (inbound, None, (0, 1))] {
         let summary =
-            Box::pin(export::export_mail(gateway, party, &id, true, &directory(&id))).await.unwrap();
+            Box::pin(export::export_mail(gateway, party, &id, true, &directory(id.as_str()))).await.unwrap();
         assert_eq!(((summary.mails, summary.received_mails), summary.missing_files), (expected, vec![]));
     }
     assert_eq!(gateway.store.unchecked_deliveries().await.unwrap().len(), 1, "no other mail is read");
@@ -197,7 +197,7 @@ async fn a_replayed_response_has_no_erased_subject() {
         support::withdraw(&firms.api.gateway.store, exchange).await.unwrap();
         firms.run_tasks().await;
         assert_eq!(submit().await, first);
-        firms.erase(exchange).await.unwrap();
+        firms.erase(&Exchange::new(exchange)).await.unwrap();
         let count_subjects = |response: &serde_json::Value| response.to_string().matches(SUBJECT).count();
         assert_eq!(count_subjects(&submit().await), count_subjects(&first) - 1);
     }

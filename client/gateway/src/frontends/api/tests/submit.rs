@@ -5,7 +5,7 @@ use fairpost::SealedMail;
 use serde_json::{Value, json};
 
 use super::ApiGateway;
-use crate::model::Stage;
+use crate::model::{MailId, Stage, TaskKind};
 
 const RAW: (&str, &str) = ("content-type", "message/rfc822");
 const MESSAGE: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: Notice\r\n\
@@ -51,7 +51,7 @@ async fn a_raw_message_is_certified_once() {
     later.requested.has_added_fields = true;
     assert_eq!(
         Box::pin(crate::delivery::certify_mail::certify(&api.gateway, later)).await.unwrap().id,
-        first.text("id")
+        MailId::new(first.text("id"))
     );
 }
 
@@ -141,7 +141,7 @@ async fn only_undecided_mails_are_withdrawn() {
         assert_eq!(response.status, status, "{response:?}");
     }
     let tasks = api.gateway.store.take_tasks(fairpost::now(), 10).await.unwrap();
-    assert_eq!(tasks.iter().map(|leased| leased.task.kind()).collect::<Vec<_>>(), ["withdraw"; 2]);
+    assert_eq!(tasks.iter().map(|leased| leased.task.kind()).collect::<Vec<_>>(), [TaskKind::Withdraw; 2]);
 }
 
 #[tokio::test]
@@ -171,7 +171,7 @@ async fn a_query_beside_json_counts_or_conflicts() {
     }
     mail.as_object_mut().unwrap().remove("days");
     let id = api.post("/v1/mails?days=9&language=it&to=ben@example.net", &mail).await.text("id");
-    let sent = api.gateway.store.expect_mail(&id).await;
+    let sent = api.gateway.store.expect_mail(&MailId::new(&id)).await;
     assert_eq!((sent.expires.seconds() - sent.created.seconds(), sent.language.as_str()), (9 * 86_400, "it"));
 }
 
@@ -201,7 +201,7 @@ async fn unread_input_is_refused_only_when_sending() {
         (Method::POST, "mails?langauge=de", mail.as_str(), 400),
         (Method::POST, "mails/ID/remind", r#"{"text": "Last call"}"#, 400),
     ] {
-        let path = format!("/v1/{}", path.replace("ID", &stored.id));
+        let path = format!("/v1/{}", path.replace("ID", stored.id.as_str()));
         assert_eq!(api.request(method, &path, &json, body.to_owned()).await.status, status, "{path} {body}");
     }
 }
@@ -240,7 +240,7 @@ async fn no_setting_turns_on_the_demo() {
     let mut mail = new_mail();
     mail["to"] = "expire@example.net".into();
     let id = api.post("/v1/mails", &mail).await.text("id");
-    let stored = api.gateway.store.expect_mail(&id).await;
+    let stored = api.gateway.store.expect_mail(&MailId::new(&id)).await;
     assert_eq!(stored.expires.seconds() - stored.created.seconds(), 7 * 86_400);
     assert_eq!(api.post(&format!("/mails/{id}/accept"), &json!({})).await.status, 404);
     let path = api.gateway.config.path();

@@ -7,12 +7,13 @@ use sha2::{Digest as _, Sha256};
 
 use super::firms::{ANNA, BEA, Firms, SUBJECT, pdf_text};
 use crate::delivery::support;
+use crate::model::Exchange;
 use crate::model::retention::{Setting, days};
 use crate::testing::address;
 
 impl Firms {
     /// A mail with an attachment and one from another provider, both accepted. Returns each with its letter's hash.
-    async fn accepted_letters(&self) -> Vec<(String, [u8; 32])> {
+    async fn accepted_letters(&self) -> Vec<(Exchange, [u8; 32])> {
         let attachment = json!({"attachments": [{"name": "secret-name.txt", "content": "YW5uZXg="}]});
         let sent = self.submit(BEA, attachment).await;
         self.run_tasks().await;
@@ -61,11 +62,11 @@ async fn the_recipients_certificate_lists_the_hashes_and_no_names() {
     let hashes = [hex::encode(letter_hash), hex::encode(Sha256::digest("annex"))];
     let (from_api, exported) =
         (firms.get(&format!("/{id}/certificate")).await.body, firms.export(true).await);
-    for text in [text(&from_api), text(&exported[&id]["certificate.pdf"])] {
+    for text in [text(&from_api), text(&exported[id.as_str()]["certificate.pdf"])] {
         assert!(hashes.iter().all(|hash| text.contains(hash)), "{text}");
         assert!(!text.contains("secret-name") && !text.contains(SUBJECT), "{text}");
     }
-    assert!(!text(&firms.export(false).await[&id]["certificate.pdf"]).contains(&hashes[0]));
+    assert!(!text(&firms.export(false).await[id.as_str()]["certificate.pdf"]).contains(&hashes[0]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,7 +128,7 @@ async fn no_stored_response_outlives_an_erasure_or_a_removal() {
         assert!(has_content().await);
         match removes_sender {
             true => store.erase(&address(ANNA)).await.unwrap(),
-            false => firms.erase(&exchange).await.unwrap(),
+            false => firms.erase(&Exchange::new(&exchange)).await.unwrap(),
         }
         assert!(!has_content().await);
     }

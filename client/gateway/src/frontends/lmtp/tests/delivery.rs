@@ -7,7 +7,7 @@ use serde_json::json;
 use super::fixture::{GatewayStack, input};
 use super::*;
 use crate::delivery::queue::cleanup;
-use crate::model::{Attempt, Task};
+use crate::model::{Attempt, MailAction};
 use crate::testing::files_containing;
 
 #[tokio::test]
@@ -99,10 +99,7 @@ async fn a_refused_attachment_is_followed_by_a_link() {
         assert!(second.files.is_empty() && second.text.contains("/m/"));
         assert!(!stack.send_report(&first, &bounce).await, "a duplicate bounce is ignored");
         stack
-            .await_task(Task::Retry {
-                mail: mail.id.clone(),
-                attempt: Attempt { number: 1, is_link_only: true },
-            })
+            .await_task(MailAction::Retry { attempt: Attempt { number: 1, is_link_only: true } }.on(&mail.id))
             .await;
         assert_eq!(stack.get_mail(&mail).await["timeline"][2]["type"], "link_sent");
 
@@ -131,10 +128,10 @@ async fn large_files_are_never_attached() {
     let mut stack = GatewayStack::new("").await;
     let (mail, _) = stack.invite(json!({})).await;
     let (store, notify) =
-        (stack.gateway.store.clone(), Task::Notify { mail: mail.id.clone(), stage: Stage::Sent });
+        (stack.gateway.store.clone(), MailAction::Notify { stage: Stage::Sent }.on(&mail.id));
     stack.await_mail("message.opening").await;
     stack.await_task(notify.clone()).await;
-    let invite = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number: 1, is_link_only: false } };
+    let invite = MailAction::Retry { attempt: Attempt { number: 1, is_link_only: false } }.on(&mail.id);
     for (file, task, words) in
         [(mail.sealed_file(), invite, "/m/"), (mail.opening_file(), notify, "on its way")]
     {
@@ -148,7 +145,7 @@ async fn large_files_are_never_attached() {
 async fn openings_are_mailed_up_to_the_smtp_limit() {
     let mut stack = GatewayStack::new("submission.max_bytes = 19_000_000").await;
     let (mail, _) = stack.invite(json!({})).await;
-    let notify = Task::Notify { mail: mail.id.clone(), stage: Stage::Sent };
+    let notify = MailAction::Notify { stage: Stage::Sent }.on(&mail.id);
     stack.await_mail("message.opening").await;
     stack.await_task(notify.clone()).await;
     stack.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
@@ -169,7 +166,7 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
     for number in 1..3 {
         let before = refusals();
         stack.send_report(&invitation, &input("smart-host-refuses-bounce")).await;
-        let retry = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number, is_link_only: false } };
+        let retry = MailAction::Retry { attempt: Attempt { number, is_link_only: false } }.on(&mail.id);
         assert!(refusals() > before && stack.gateway.store.is_queued(&retry).await);
         stack.gateway.store.make_due_now(&retry).await.unwrap();
         invitation = stack.await_mail("/m/").await;
@@ -204,7 +201,7 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
 async fn a_repeated_invitations_bounce_ends_nothing() {
     let mut stack = GatewayStack::new("").await;
     let (mail, _) = stack.invite(json!({})).await;
-    stack.gateway.store.make_due_now(&Task::Resend { mail: mail.id.clone() }).await.unwrap();
+    stack.gateway.store.make_due_now(&MailAction::Resend.on(&mail.id)).await.unwrap();
     let again = stack.await_mail("/m/").await;
     stack.send_report(&again, &input("bounce-misread-warning")).await;
     assert!(stack.get_mail(&mail).await["detail"].is_null());
@@ -227,7 +224,7 @@ async fn a_bounced_notice_of_acceptance_is_reported() {
 impl GatewayStack {
     /// The days count from an outcome right after the submission.
     async fn has_opening_after(&self, mail: &Mail, days: u64) -> bool {
-        self.await_task(Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await;
+        self.await_task(MailAction::Notify { stage: Stage::Sent }.on(&mail.id)).await;
         self.gateway.store.execute_sql("UPDATE mails SET stage = 'withdrawn', decided = created").await;
         cleanup::remove_old(&self.gateway, fairpost::now().plus(Span::from_seconds(days * 86_400)))
             .await

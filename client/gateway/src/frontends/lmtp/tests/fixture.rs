@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::*;
 use crate::delivery::queue;
 use crate::frontends::{api, pickup_pages};
-use crate::model::{Task, TaskOutcome};
+use crate::model::{MailAction, MailId, Task, TaskOutcome};
 use crate::testing::serve_http;
 
 /// How long to wait for a mail or a webhook call. It only guards against a hang.
@@ -128,7 +128,10 @@ impl GatewayStack {
         let mut mail =
             json!({"from": ANNA, "to": "ben@example.net", "subject": "Notice", "text": "The lease ends."});
         mail.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-        self.gateway.store.expect_mail(self.post("/mails", &mail).await["id"].as_str().unwrap()).await
+        self.gateway
+            .store
+            .expect_mail(&MailId::new(self.post("/mails", &mail).await["id"].as_str().unwrap()))
+            .await
     }
 
     /// Like `submit`, and waits for the invitation.
@@ -202,7 +205,7 @@ impl GatewayStack {
     /// Ends the mail as the cluster's verdict would.
     pub(super) async fn set_stage(&self, mail: &Mail, stage: Stage) {
         let outcome = TaskOutcome::Reached { stage, at: Some(fairpost::now()) };
-        self.gateway.store.complete(&Task::Follow { mail: mail.id.clone() }, &outcome).await.unwrap();
+        self.gateway.store.complete(&MailAction::Follow.on(&mail.id), &outcome).await.unwrap();
     }
 
     /// Waits until the task is done.

@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::delivery::certify_mail;
-use crate::model::{AddressOrDomain, Mail, Stage};
+use crate::model::{AddressOrDomain, Exchange, Mail, MailId, Stage};
 use crate::testing::slow_service::SlowService;
 use crate::testing::smtp::{SmtpEvent, accept_all, no_cards, serve as serve_relay};
 
@@ -109,7 +109,7 @@ impl LmtpClient {
         let replies = self.send(ANNA, &[to], mail).await;
         let id = replies[0].strip_prefix("250 2.0.0 certified as ").unwrap_or_else(|| panic!("{replies:?}"));
         let id = id.trim_end_matches(" earlier");
-        gateway.store.expect_mail(id).await
+        gateway.store.expect_mail(&MailId::new(id)).await
     }
 }
 
@@ -281,7 +281,7 @@ async fn only_another_protection_bounces_a_repetition() {
     ] {
         let mail = MAIL.replace("Message-ID:", &format!("{field}Message-ID:"));
         let reply = postfix.send(ANNA, &["ben@example.net"], &mail).await.concat();
-        assert!(reply.starts_with(code) && reply.contains(&id) && reply.contains(words), "{reply}");
+        assert!(reply.starts_with(code) && reply.contains(id.as_str()) && reply.contains(words), "{reply}");
     }
 }
 
@@ -435,10 +435,10 @@ async fn sealed_mails_for_customers_get_a_link() {
         );
         forwarded.push(next().await);
     }
-    let delivery = gateway.store.expect_delivery(&exchange.to_string()).await;
+    let delivery = gateway.store.expect_delivery(&Exchange::from(exchange)).await;
     assert_eq!((delivery.sender.as_str(), delivery.protocol), ("eve@example.net", Protocol::Cmp2));
     assert!(
-        forwarded[0].contains(&format!("https://pickup.example.org/m/{}", delivery.link)),
+        forwarded[0].contains(&format!("https://pickup.example.org/m/{}", delivery.link.expose_secret())),
         "{}",
         forwarded[0]
     );
@@ -589,6 +589,6 @@ async fn recipients_wait_for_their_directory_together_and_get_replies_in_order()
     );
     for (reply, to) in replies.iter().zip(to) {
         let id = reply.strip_prefix("250 2.0.0 certified as ").unwrap();
-        assert_eq!(gateway.store.expect_mail(id).await.recipient.as_str(), to);
+        assert_eq!(gateway.store.expect_mail(&MailId::new(id)).await.recipient.as_str(), to);
     }
 }

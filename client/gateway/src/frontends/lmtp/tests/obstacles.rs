@@ -10,7 +10,7 @@ use tokio::sync::mpsc::unbounded_channel;
 
 use super::fixture::{GatewayStack, SentMail, input};
 use super::*;
-use crate::model::Task;
+use crate::model::MailAction;
 use crate::testing::serve_http;
 
 fn code_in(text: &str) -> String {
@@ -131,7 +131,7 @@ async fn a_notice_of_withdrawal_that_fails_is_in_the_timeline() {
         is_withdrawn.store(true, Ordering::SeqCst);
         stack.gateway.store.set_withdrawal_notice(&mail.id, "Wrong date").await.unwrap();
         stack.set_stage(&mail, Stage::Withdrawn).await;
-        stack.await_task(Task::NotifyWithdrawal { mail: mail.id.clone() }).await;
+        stack.await_task(MailAction::NotifyWithdrawal.on(&mail.id)).await;
         let has_failed = |mail: Value| mail["timeline"].to_string().contains("withdrawal_notice_failed");
         assert_eq!(has_failed(stack.get_mail(&mail).await), is_refused);
         if !is_refused {

@@ -5,7 +5,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::*;
 use crate::delivery::queue;
-use crate::model::{Task, TaskOutcome};
+use crate::model::{MailAction, TaskOutcome};
 use crate::services::smtp::ReturnPath;
 
 /// A mail from Anna to Ben whose invitation the relay has accepted, and a gateway that runs its queue.
@@ -39,7 +39,7 @@ impl SentInvitation {
 
     /// Delivers a mail to the invitation's return path. Returns whether the gateway acted on it.
     async fn receive(&mut self, from: &str, report: &str) -> bool {
-        let to = ReturnPath::Invitation(self.mail.id.clone()).address(&self.gateway.config);
+        let to = ReturnPath::Invitation(self.mail.id.to_string()).address(&self.gateway.config);
         let replies = self.postfix.send(from, &[&to], report).await;
         assert!(replies[0].starts_with("250 2.0.0"), "{replies:?}");
         replies[0].ends_with("noted")
@@ -52,7 +52,7 @@ impl SentInvitation {
     /// Ends the mail as the cluster's verdict would, and returns the notification.
     async fn expire(&mut self) -> String {
         let outcome = TaskOutcome::Reached { stage: Stage::Expired, at: Some(fairpost::now()) };
-        self.gateway.store.complete(&Task::Follow { mail: self.mail.id.clone() }, &outcome).await.unwrap();
+        self.gateway.store.complete(&MailAction::Follow.on(&self.mail.id), &outcome).await.unwrap();
         self.notification().await
     }
 
@@ -185,7 +185,7 @@ async fn a_former_domain_still_takes_its_bounces() {
     let mut sent = SentInvitation::new(false).await;
     let reply =
         "From: ben@example.net\r\nAuto-Submitted: auto-replied\r\nSubject: Away\r\n\r\nBack in May.\r\n";
-    for (id, expected) in [("0".repeat(32), "5"), (sent.mail.id.clone(), "250 2.0.0 noted")] {
+    for (id, expected) in [("0".repeat(32), "5"), (sent.mail.id.to_string(), "250 2.0.0 noted")] {
         let replies = sent.postfix.send("", &[&format!("bounce+{id}@former.example")], reply).await;
         assert!(replies[0].starts_with(expected), "{replies:?}");
     }

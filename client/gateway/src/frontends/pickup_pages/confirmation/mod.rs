@@ -25,7 +25,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 
 use crate::common::i18n::LocalizedTexts;
-use crate::model::reference;
+use crate::model::{Exchange, reference};
 
 /// The key of a request's one-time code.
 fn code_key(nro: &Signed<Nro>) -> String {
@@ -38,7 +38,7 @@ fn labelled_terms(nro: &Signed<Nro>, texts: &LocalizedTexts) -> Vec<(String, Str
     vec![
         (texts.get("label-from"), crate::common::idn::display_address(terms.sender.address.as_str())),
         (texts.get("label-to"), crate::common::idn::display_address(terms.recipient.address.as_str())),
-        (texts.get("label-number"), reference::mail_number(&terms.exchange().to_string()).to_owned()),
+        (texts.get("label-number"), reference::mail_number(&Exchange::from(terms.exchange())).to_owned()),
         (texts.get("label-until"), texts.date(terms.expires)),
     ]
 }

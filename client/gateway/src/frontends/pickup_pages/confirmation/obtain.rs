@@ -65,7 +65,7 @@ pub(in crate::frontends::pickup_pages) async fn check(
         }
         Err(error) => {
             tracing::warn!(
-                mail = mail.id,
+                mail = mail.id.as_str(),
                 confirmer = confirmer_name,
                 "cannot get a confirmation: {error:#}"
             );

@@ -22,7 +22,7 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
 use crate::frontends::pages::one_time_codes::{HOUR, IssueResult, OneTimeCodes};
 use crate::frontends::pickup_pages::Pickup;
-use crate::model::{address_hash, random_id};
+use crate::model::{Exchange, address_hash, random_id};
 use crate::services::clusters::Cluster;
 use crate::services::confirmers::ConfirmerRejection;
 use crate::services::smtp::ReturnPath;
@@ -184,5 +184,5 @@ fn write_mail(
         ],
         attachments: Vec::new(),
     };
-    Ok(Spool::of(message.with_mail_number(&texts, &terms.exchange().to_string()).write(&brand, &texts)?)?)
+    Ok(Spool::of(message.with_mail_number(&texts, &Exchange::from(terms.exchange())).write(&brand, &texts)?)?)
 }

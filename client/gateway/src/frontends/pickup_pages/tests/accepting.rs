@@ -9,7 +9,7 @@ use fairpost_fixtures::mock_cluster::certified;
 
 use super::{BackendState, Browser, CUSTOMER, MAIL, PickupGateway, RECIPIENT};
 use crate::delivery::answer::cluster_and_smtp_calls::RecipientRequest;
-use crate::model::{Mail, Stage, Task};
+use crate::model::{Mail, MailAction, Stage, Task};
 use crate::testing::stored_mail;
 
 #[tokio::test]
@@ -19,11 +19,12 @@ async fn looking_signs_nothing_and_shows_no_content() {
         ["", "/code", "/accept", "/refuse", "/mail", "/mail/whole", "/mail/files/1", "/deliver", "/leave"]
     {
         for method in [Method::GET, Method::HEAD] {
-            let page = browser.request(method, &format!("/m/{}{suffix}", delivery.link), "").await;
+            let page =
+                browser.request(method, &format!("/m/{}{suffix}", delivery.link.expose_secret()), "").await;
             assert!(!page.text().contains("June") && !page.text().contains("Notice"), "{suffix}");
         }
     }
-    let page = browser.get(&format!("/m/{}", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}", delivery.link.expose_secret())).await;
     for fact in
         ["o'neil&amp;anna@example.org", RECIPIENT, "Can be accepted until", "proof of your acceptance"]
     {
@@ -65,7 +66,7 @@ fn links_and_forms(page: &str) -> Vec<(Method, String, String)> {
 async fn no_button_signs_anything_without_the_code() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let mut visited = HashSet::new();
-    let mut pending = vec![(Method::GET, format!("/m/{}", delivery.link), String::new())];
+    let mut pending = vec![(Method::GET, format!("/m/{}", delivery.link.expose_secret()), String::new())];
     while let Some((method, path, form)) = pending.pop() {
         if path.starts_with("/m/") && visited.insert((method.clone(), path.clone(), form.clone())) {
             let page = browser.request(method, &path, &form).await;
@@ -85,10 +86,10 @@ async fn the_mailed_code_accepts_and_opens() {
     assert_eq!(pickup.signed_requests().len(), 1);
     let (to, _) = pickup.backend.mails.lock().unwrap()[0].clone();
     assert_eq!(to.as_str(), RECIPIENT);
-    let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
     assert!(page.text().contains("The flat &lt;b&gt;ends&lt;/b&gt; in June."), "{}", page.text());
-    let first = browser.get(&format!("/m/{}", delivery.link)).await;
-    assert_eq!(first.header("location"), format!("/m/{}/mail", delivery.link));
+    let first = browser.get(&format!("/m/{}", delivery.link.expose_secret())).await;
+    assert_eq!(first.header("location"), format!("/m/{}/mail", delivery.link.expose_secret()));
     let stored = pickup.gateway.store.delivery(&delivery.link).await.unwrap().unwrap();
     assert_eq!(stored.verdict, Some(Verdict::Released.code()));
 }
@@ -98,25 +99,31 @@ async fn a_code_is_good_for_its_own_mail() {
     let pickup = PickupGateway::new().await;
     let (own, other) = (pickup.deliver(MAIL).await, pickup.deliver(MAIL).await);
     let mut browser = pickup.browser().await;
-    browser.post(&format!("/m/{}/code", other.link), "").await;
-    browser.post(&format!("/m/{}/code", own.link), "").await;
+    browser.post(&format!("/m/{}/code", other.link.expose_secret()), "").await;
+    browser.post(&format!("/m/{}/code", own.link.expose_secret()), "").await;
     let code = format!("code={}", pickup.last_code());
-    let refused = browser.post(&format!("/m/{}/accept", other.link), &code).await;
+    let refused = browser.post(&format!("/m/{}/accept", other.link.expose_secret()), &code).await;
     assert_eq!(refused.status, StatusCode::UNPROCESSABLE_ENTITY);
     assert!(refused.text().contains("aria-invalid=\"true\"") && refused.text().contains("Incorrect code"));
     assert!(pickup.signed_requests().is_empty());
     // Nor does the session of one mail open another.
-    let accepted = browser.post(&format!("/m/{}/accept", own.link), &code).await;
+    let accepted = browser.post(&format!("/m/{}/accept", own.link.expose_secret()), &code).await;
     assert_eq!(accepted.status, StatusCode::SEE_OTHER);
     pickup.accept(&other).await;
-    assert_eq!(browser.get(&format!("/m/{}/mail", other.link)).await.status, StatusCode::FORBIDDEN);
+    assert_eq!(
+        browser.get(&format!("/m/{}/mail", other.link.expose_secret())).await.status,
+        StatusCode::FORBIDDEN
+    );
 }
 
 #[tokio::test]
 async fn ten_wrong_codes_lock_out_on_all_gateways() {
     let pickup = PickupGateway::new().await;
     let delivery = pickup.deliver(MAIL).await;
-    let (accept, send) = (format!("/m/{}/accept", delivery.link), format!("/m/{}/code", delivery.link));
+    let (accept, send) = (
+        format!("/m/{}/accept", delivery.link.expose_secret()),
+        format!("/m/{}/code", delivery.link.expose_secret()),
+    );
     let mut gateways = [pickup.browser().await, pickup.browser().await];
     gateways[0].post(&send, "").await;
     let right = pickup.last_code();
@@ -139,8 +146,8 @@ async fn ten_wrong_codes_lock_out_on_all_gateways() {
 #[tokio::test]
 async fn codes_are_taken_as_people_type_them() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    let accept = format!("/m/{}/accept", delivery.link);
-    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    let accept = format!("/m/{}/accept", delivery.link.expose_secret());
+    browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await;
     for empty in ["", "code=", "code=12345", "code=hello"] {
         let refused = browser.post(&accept, empty).await;
         assert!(refused.text().contains("enter the six digits"), "{empty}");
@@ -153,8 +160,8 @@ async fn codes_are_taken_as_people_type_them() {
 #[tokio::test]
 async fn a_lost_answer_leads_to_the_same_receipt() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    let accept = format!("/m/{}/accept", delivery.link);
-    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    let accept = format!("/m/{}/accept", delivery.link.expose_secret());
+    browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await;
     for state in [BackendState::Unreachable, BackendState::LosesResponses] {
         // The mail with the code has already arrived.
         pickup.set_backend(state);
@@ -178,8 +185,9 @@ async fn a_lost_answer_leads_to_the_same_receipt() {
 #[tokio::test]
 async fn a_late_receipt_is_asked_for_again() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", pickup.last_code()));
+    browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await;
+    let (accept, form) =
+        (format!("/m/{}/accept", delivery.link.expose_secret()), format!("code={}", pickup.last_code()));
     pickup.set_backend(BackendState::TooLate);
     let page = browser.post(&accept, &form).await;
     assert!(
@@ -194,9 +202,10 @@ async fn a_late_receipt_is_asked_for_again() {
 #[tokio::test]
 async fn an_answer_counts_after_the_browser_left() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await;
     pickup.set_backend(BackendState::Blocked);
-    let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", pickup.last_code()));
+    let (accept, form) =
+        (format!("/m/{}/accept", delivery.link.expose_secret()), format!("code={}", pickup.last_code()));
     tokio::select! {
         _ = browser.post(&accept, &form) => panic!("the page must wait for the cluster"),
         () = pickup.backend.arrived.notified() => {}
@@ -213,8 +222,8 @@ async fn an_answer_counts_after_the_browser_left() {
 #[tokio::test]
 async fn declining_takes_the_code_and_two_steps() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    let refuse = format!("/m/{}/refuse", delivery.link);
-    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    let refuse = format!("/m/{}/refuse", delivery.link.expose_secret());
+    browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await;
     let form = format!("code={}", pickup.last_code());
     let response = browser.post(&refuse, &form).await;
     assert!(
@@ -222,9 +231,9 @@ async fn declining_takes_the_code_and_two_steps() {
     );
     assert_eq!(browser.post(&refuse, "sure=yes&code=1").await.status, StatusCode::UNPROCESSABLE_ENTITY);
     let declined = browser.post(&refuse, &format!("{form}&sure=yes")).await;
-    assert_eq!(declined.header("location"), format!("/m/{}", delivery.link));
+    assert_eq!(declined.header("location"), format!("/m/{}", delivery.link.expose_secret()));
     assert!(matches!(pickup.signed_requests()[..], [(RecipientRequest::Decline, _)]));
-    let page = browser.get(&format!("/m/{}", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}", delivery.link.expose_secret())).await;
     assert!(page.text().contains("You have declined this mail") && !page.text().contains("<form"));
 }
 
@@ -238,21 +247,24 @@ async fn an_existing_verdict_gets_its_page() {
     ] {
         let delivery = pickup.deliver(MAIL).await;
         let mut browser = pickup.browser().await;
-        browser.post(&format!("/m/{}/code", delivery.link), "").await;
+        browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await;
         let exchange = delivery.exchange.clone();
         let id = (0..32)
-            .map(|at| u8::from_str_radix(&exchange[at * 2..at * 2 + 2], 16).unwrap())
+            .map(|at| u8::from_str_radix(&exchange.as_str()[at * 2..at * 2 + 2], 16).unwrap())
             .collect::<Vec<_>>();
         let id = fairpost_proto::ids::ExchangeId::from_slice(&id).unwrap();
         pickup.backend.verdicts.lock().unwrap().insert(id, verdict);
         let accepted = browser
-            .post(&format!("/m/{}/accept", delivery.link), &format!("code={}", pickup.last_code()))
+            .post(
+                &format!("/m/{}/accept", delivery.link.expose_secret()),
+                &format!("code={}", pickup.last_code()),
+            )
             .await;
-        assert_eq!(accepted.header("location"), format!("/m/{}", delivery.link));
-        let page = browser.get(&format!("/m/{}", delivery.link)).await;
+        assert_eq!(accepted.header("location"), format!("/m/{}", delivery.link.expose_secret()));
+        let page = browser.get(&format!("/m/{}", delivery.link.expose_secret())).await;
         assert!(page.text().contains(words), "{}", page.text());
-        let reading = browser.get(&format!("/m/{}/mail", delivery.link)).await;
-        assert_eq!(reading.header("location"), format!("/m/{}", delivery.link));
+        let reading = browser.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
+        assert_eq!(reading.header("location"), format!("/m/{}", delivery.link.expose_secret()));
     }
 }
 
@@ -264,18 +276,22 @@ async fn after_the_deadline_nothing_is_signed() {
     // Without a stored identity no receipt was signed, so the mail has certainly expired.
     let delivery = pickup.deliver_with(MAIL, lifetime, earlier).await;
     let mut browser = pickup.browser().await;
-    let page = browser.get(&format!("/m/{}", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}", delivery.link.expose_secret())).await;
     assert!(page.text().contains("was not accepted") && !page.text().contains("<form"), "{}", page.text());
     // With a stored identity, a receipt may have been signed and the cluster's response lost.
     let identity =
         certified(&pickup.provider.folder.path().join("pickup-ca"), RECIPIENT, 365, fairpost::now());
     let secret = pickup.gateway.vault.encrypt(identity.to_secret_text().unwrap().as_bytes()).unwrap();
     pickup.gateway.store.keep_identity(&delivery.link, None, &secret).await.unwrap();
-    let page = browser.get(&format!("/m/{}", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}", delivery.link.expose_secret())).await;
     assert!(page.text().contains("If you accepted the mail in time"), "{}", page.text());
-    browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    let response =
-        browser.post(&format!("/m/{}/accept", delivery.link), &format!("code={}", pickup.last_code())).await;
+    browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await;
+    let response = browser
+        .post(
+            &format!("/m/{}/accept", delivery.link.expose_secret()),
+            &format!("code={}", pickup.last_code()),
+        )
+        .await;
     assert_eq!(response.status, StatusCode::ACCEPTED);
     assert!(pickup.signed_requests().is_empty());
 }
@@ -286,7 +302,7 @@ async fn customers_open_with_their_own_identity() {
     let delivery = pickup.deliver_to_customer(MAIL).await;
     assert_eq!(delivery.protocol, Protocol::Cmp2);
     let mut browser: Browser = pickup.accept(&delivery).await;
-    let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
     assert!(page.text().contains("in June."), "{}", page.text());
     let customer = pickup.gateway.customers.identity(&super::address(CUSTOMER)).await.unwrap();
     assert_eq!(pickup.signed_requests(), [(RecipientRequest::Accept, customer.key_id())]);
@@ -309,14 +325,14 @@ async fn the_sender_is_told_soon() {
     let soon = fairpost::now().plus(Span::from_seconds(1));
     let tasks = pickup.gateway.store.take_tasks(soon, 10).await.unwrap();
     let tasks: Vec<Task> = tasks.into_iter().map(|leased| leased.task).collect();
-    assert_eq!(tasks, [Task::Follow { mail: mail.id }]);
+    assert_eq!(tasks, [MailAction::Follow.on(&mail.id)]);
 }
 
 #[tokio::test]
 async fn an_unsent_code_does_not_count_towards_the_limit() {
     let pickup = PickupGateway::new().await;
     let delivery = pickup.deliver(MAIL).await;
-    let (mut browser, send) = (pickup.browser().await, format!("/m/{}/code", delivery.link));
+    let (mut browser, send) = (pickup.browser().await, format!("/m/{}/code", delivery.link.expose_secret()));
     pickup.set_backend(BackendState::Unreachable);
     for _ in 0..10 {
         let page = browser.post(&send, "").await;

@@ -11,7 +11,7 @@ async fn check_closing(database: &str) {
     let pickup = PickupGateway::with_settings(database).await;
     let (mut ben, mut neighbour) =
         (pickup.recipient("Fairpost-Days: 1").await, pickup.recipient("Fairpost-Days: 2").await);
-    let (leave, now) = (format!("/m/{}/leave", ben.link), fairpost::now());
+    let (leave, now) = (format!("/m/{}/leave", ben.link.expose_secret()), fairpost::now());
     let (store, codes) = (&pickup.gateway.store, OneTimeCodes::of(&pickup.gateway));
     let sms_key = second_factor::code_key(&ben.link);
     let IssueResult::Code { code: sms_code, .. } = codes.issue(&sms_key, now).await.unwrap() else {

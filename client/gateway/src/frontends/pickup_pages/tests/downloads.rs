@@ -15,8 +15,10 @@ async fn downloads_resume_without_decrypting_again() {
     let mail =
         multipart("mixed", &[part("text/plain", "June."), base64_part("application/zip; name=a.zip", &file)]);
     let (delivery, mut stranger) = (pickup.deliver(&mail).await, pickup.browser().await);
-    let (path, files) =
-        (|suffix: &str| format!("/m/{}{suffix}", delivery.link), pickup.gateway.store.files());
+    let (path, files) = (
+        |suffix: &str| format!("/m/{}{suffix}", delivery.link.expose_secret()),
+        pickup.gateway.store.files(),
+    );
     assert!(stranger.get(&path("")).await.text().contains(&path("/sealed")));
     assert!(
         stranger.get(&path("/sealed")).await.bytes

@@ -15,12 +15,13 @@ use tokio::net::TcpListener;
 
 use super::{Browser, Page, PickupGateway, RECIPIENT};
 use crate::frontends::pages::one_time_codes::{CodeCheck, OneTimeCodes};
+use crate::model::PickupLink;
 use crate::testing::submit;
 
 /// A recipient who has typed the code from his mailbox.
 pub(super) struct Recipient {
     pub(super) browser: Browser,
-    pub(super) link: String,
+    pub(super) link: PickupLink,
     code: String,
 }
 
@@ -30,18 +31,27 @@ impl PickupGateway {
         let mail = submit(&self.gateway, "anna@example.org", RECIPIENT, &mail).await.unwrap();
         let link = self.gateway.store.expect_delivery(&mail.exchange).await.link;
         let mut browser = self.browser().await;
-        browser.post(&format!("/m/{link}/code"), "").await;
+        browser.post(&format!("/m/{}/code", link.expose_secret()), "").await;
         Recipient { browser, link, code: self.last_code() }
     }
 }
 
 impl Recipient {
     pub(super) async fn accept(&mut self, fields: &str) -> Page {
-        self.browser.post(&format!("/m/{}/accept", self.link), &format!("code={}&{fields}", self.code)).await
+        self.browser
+            .post(
+                &format!("/m/{}/accept", self.link.expose_secret()),
+                &format!("code={}&{fields}", self.code),
+            )
+            .await
     }
 
     pub(super) async fn can_read(&mut self) -> bool {
-        self.browser.get(&format!("/m/{}/mail", self.link)).await.text().contains("The lease ends.")
+        self.browser
+            .get(&format!("/m/{}/mail", self.link.expose_secret()))
+            .await
+            .text()
+            .contains("The lease ends.")
     }
 
     /// The recipient's X.509 certificate, which goes into the proof, as lossy text.
@@ -71,8 +81,9 @@ async fn the_mailbox_alone_signs_and_reads_nothing() {
     assert!(ben.accept("").await.text().contains("name=\"factor\""));
     assert!(ben.accept("factor=blue+harbour").await.text().contains("Attempts remaining: 9"));
     let refusal = format!("code={}&sure=yes", ben.code);
-    ben.browser.post(&format!("/m/{}/refuse", ben.link), &refusal).await;
-    let without_code = ben.browser.post(&format!("/m/{}/accept", ben.link), "factor=blueharbour7").await;
+    ben.browser.post(&format!("/m/{}/refuse", ben.link.expose_secret()), &refusal).await;
+    let without_code =
+        ben.browser.post(&format!("/m/{}/accept", ben.link.expose_secret()), "factor=blueharbour7").await;
     assert_eq!(without_code.status, StatusCode::UNPROCESSABLE_ENTITY);
     assert!(pickup.signed_requests().is_empty() && !ben.can_read().await);
 
@@ -86,7 +97,10 @@ async fn the_mailbox_alone_signs_and_reads_nothing() {
     ben.browser.cookie = None;
     ben.accept("").await;
     assert!(!ben.can_read().await);
-    assert_eq!(ben.browser.get(&format!("/m/{}/certificate", ben.link)).await.status, StatusCode::FORBIDDEN);
+    assert_eq!(
+        ben.browser.get(&format!("/m/{}/certificate", ben.link.expose_secret())).await.status,
+        StatusCode::FORBIDDEN
+    );
 }
 
 #[tokio::test]
@@ -98,9 +112,9 @@ async fn a_stale_tab_is_told_what_has_happened() {
             ben.accept("").await;
         }
         let refusal = format!("code={}&sure=yes", ben.code);
-        let page = ben.browser.post(&format!("/m/{}/refuse", ben.link), &refusal).await;
+        let page = ben.browser.post(&format!("/m/{}/refuse", ben.link.expose_secret()), &refusal).await;
         assert_eq!([page.text().contains("declining has no effect"), ben.can_read().await], [is_accepted; 2]);
-        let status = ben.browser.get(&format!("/m/{}/mail", ben.link)).await.status;
+        let status = ben.browser.get(&format!("/m/{}/mail", ben.link.expose_secret())).await.status;
         assert_eq!(status, if is_accepted { StatusCode::OK } else { StatusCode::SEE_OTHER });
     }
 }
@@ -119,7 +133,8 @@ async fn guessing_closes_the_factor_for_an_hour() {
     let store = &pickup.gateway.store;
     let timeline = store.timeline(&store.delivery(&ben.link).await.unwrap().unwrap().exchange).await.unwrap();
     assert_eq!(timeline.iter().filter(|entry| entry.detail.contains("ten wrong passphrases")).count(), 1);
-    let (key, later) = (format!("{}:factor", ben.link), fairpost::now().plus(Span::from_seconds(3601)));
+    let (key, later) =
+        (format!("{}:factor", ben.link.expose_secret()), fairpost::now().plus(Span::from_seconds(3601)));
     assert_eq!(
         OneTimeCodes::of(&pickup.gateway).count_attempt(&key, true, later).await.unwrap(),
         CodeCheck::Correct
@@ -237,7 +252,7 @@ async fn the_providers_own_outages_are_obstacles() {
     for _ in 0..2 {
         ben.accept("").await;
     }
-    ben.browser.post(&format!("/m/{}/code", ben.link), "").await;
+    ben.browser.post(&format!("/m/{}/code", ben.link.expose_secret()), "").await;
     let store = &pickup.gateway.store;
     let timeline = store.timeline(&store.delivery(&ben.link).await.unwrap().unwrap().exchange).await.unwrap();
     let problems: Vec<_> =

@@ -38,7 +38,8 @@ async fn enclosed_content_does_not_crowd_out_the_letter() {
     ] {
         let parts = [vec![filler; 11], letter.to_vec()].concat();
         let delivery = pickup.deliver(multipart("mixed", &parts)).await;
-        let page = pickup.accept(&delivery).await.get(&format!("/m/{}/mail", delivery.link)).await;
+        let page =
+            pickup.accept(&delivery).await.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
         assert!(page.text().contains("The lease ends.<img src=\"data:image/gif"), "{:.80}", parts[0]);
         assert!(page.text().contains(page_text("cut")));
     }

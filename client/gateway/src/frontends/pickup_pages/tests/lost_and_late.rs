@@ -13,16 +13,16 @@ use crate::model::sender_label;
 async fn the_first_of_several_codes_still_works() {
     let pickup = PickupGateway::new().await;
     let (link, mut browser) = (pickup.deliver(MAIL).await.link, pickup.browser().await);
-    browser.post(&format!("/m/{link}/code"), "").await;
+    browser.post(&format!("/m/{}/code", link.expose_secret()), "").await;
     let first = pickup.last_code();
     for state in [BackendState::Unreachable, BackendState::Healthy] {
         pickup.set_backend(state);
-        browser.post(&format!("/m/{link}/code"), "").await;
+        browser.post(&format!("/m/{}/code", link.expose_secret()), "").await;
     }
     let routes = pickup.backend.routes.lock().unwrap().clone();
     assert_eq!((&routes[0], &first), (&routes[1], &pickup.last_code()));
     assert_eq!(
-        browser.post(&format!("/m/{link}/accept"), &format!("code={first}")).await.status,
+        browser.post(&format!("/m/{}/accept", link.expose_secret()), &format!("code={first}")).await.status,
         StatusCode::SEE_OTHER
     );
 }
@@ -52,7 +52,7 @@ async fn lost_links_go_only_to_their_recipient() {
     let [(to, mail)] = &pickup.backend.mails.lock().unwrap().clone()[..] else { panic!("one mail") };
     let text = MessageParser::new().parse(mail).unwrap().body_text(0).unwrap().into_owned();
     assert_eq!(
-        (to.as_str(), [open, declined, others].map(|mail| text.contains(&mail.link))),
+        (to.as_str(), [open, declined, others].map(|mail| text.contains(mail.link.expose_secret()))),
         (RECIPIENT, [true, false, false])
     );
 }
@@ -72,7 +72,7 @@ async fn domains_are_shown_as_owners_write_them() {
     .await;
     assert_eq!(sender_label(&mail.sender, &mail.options), "kanzlei@müller.example");
     let link = pickup.gateway.store.expect_delivery(&mail.exchange).await.link;
-    let page = pickup.browser().await.get(&format!("/m/{link}")).await;
+    let page = pickup.browser().await.get(&format!("/m/{}", link.expose_secret())).await;
     assert!(page.text().contains("ben@bücher.example") && !page.text().contains("xn--"), "{}", page.text());
 }
 

@@ -39,8 +39,8 @@ use crate::delivery::answer::cluster_and_smtp_calls::{
     ClusterAndSmtpClient, ClusterRequestError, RecipientRequest, ReinjectionRoute,
 };
 use crate::delivery::gateway::Gateway;
-use crate::model::MailForPickup;
 use crate::model::custody::MailFile;
+use crate::model::{Exchange, MailForPickup, PickupLink};
 use crate::services::smtp;
 use crate::testing::{GatewayBuilder, Provider, address, write_secret};
 
@@ -272,9 +272,9 @@ impl PickupGateway {
     }
 
     async fn store_for_pickup(&self, envelope: seal::Sealed, sealed: &[u8]) -> MailForPickup {
-        let exchange = envelope.exchange.to_string();
+        let exchange = Exchange::from(envelope.exchange);
         let delivery = MailForPickup {
-            link: exchange.chars().rev().take(32).collect(),
+            link: PickupLink::new(exchange.as_str().chars().rev().take(32).collect::<String>()),
             exchange,
             cluster: "one".to_owned(),
             sender: envelope.terms.sender.address.clone(),
@@ -312,7 +312,7 @@ impl PickupGateway {
     /// Accepts a mail with a one-time code. Returns the browser whose session may read it.
     pub(super) async fn accept(&self, delivery: &MailForPickup) -> Browser {
         let mut browser = self.browser().await;
-        let link = format!("/m/{}", delivery.link);
+        let link = format!("/m/{}", delivery.link.expose_secret());
         assert_eq!(browser.post(&format!("{link}/code"), "").await.status, StatusCode::SEE_OTHER);
         let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", self.last_code())).await;
         assert_eq!(

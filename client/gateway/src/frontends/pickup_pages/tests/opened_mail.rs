@@ -28,7 +28,7 @@ impl PickupGateway {
     pub(super) async fn view(&self, mail: impl AsRef<[u8]>) -> OpenedMail {
         let delivery = self.deliver(mail).await;
         let mut browser = self.accept(&delivery).await;
-        let address = format!("/m/{}/mail", delivery.link);
+        let address = format!("/m/{}/mail", delivery.link.expose_secret());
         let page = browser.get(&address).await;
         assert_eq!(page.status, StatusCode::OK);
         let mut files = Vec::new();

@@ -8,7 +8,7 @@ use crate::frontends::pickup_pages::middleware::LARGEST_FORM;
 #[tokio::test]
 async fn every_answer_has_its_security_headers() {
     let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
-    let link = format!("/m/{}", delivery.link);
+    let link = format!("/m/{}", delivery.link.expose_secret());
     let requests = [
         (Method::GET, link.clone()),
         (Method::HEAD, link.clone()),
@@ -48,7 +48,7 @@ async fn every_wrong_link_gets_the_same_answer() {
     let (_pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let expected = browser.get(&format!("/m/{}", "0".repeat(32))).await;
     assert_eq!(expected.status, StatusCode::NOT_FOUND);
-    let shortened = &delivery.link[..31];
+    let shortened = &delivery.link.expose_secret()[..31];
     for path in [
         "/m/",
         "/m/x",
@@ -78,7 +78,7 @@ async fn every_wrong_link_gets_the_same_answer() {
 #[tokio::test]
 async fn the_language_is_the_readers() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    let link = format!("/m/{}", delivery.link);
+    let link = format!("/m/{}", delivery.link.expose_secret());
     let cases =
         [("nl", "", "de"), ("it-CH, en;q=0.5", "", "it"), ("it", "?lang=en", "en"), ("it", "?lang=nl", "it")];
     for (accepted, query, expected) in cases {
@@ -98,7 +98,7 @@ async fn the_language_is_the_readers() {
     assert_eq!(sent.header("location"), format!("{link}?lang=de"));
     let (_, mail) = pickup.backend.mails.lock().unwrap()[0].clone();
     let mail = mail_parser::MessageParser::new().parse(&mail).unwrap().into_owned();
-    let number = &delivery.exchange[..16];
+    let number = &delivery.exchange.as_str()[..16];
     let subject = format!("Ihr Code für die E-Mail von o'neil&anna@example.org - Sendungsnummer {number}");
     assert_eq!(mail.subject(), Some(&*subject));
     assert!(mail.body_text(0).unwrap().contains(&format!("https://pickup.example.org{link}")));
@@ -107,7 +107,7 @@ async fn the_language_is_the_readers() {
 #[tokio::test]
 async fn cross_site_forms_are_refused() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    let send = format!("/m/{}/code", delivery.link);
+    let send = format!("/m/{}/code", delivery.link.expose_secret());
     for foreign in [
         ("sec-fetch-site", "cross-site"),
         ("sec-fetch-site", "same-site"),
@@ -131,8 +131,8 @@ async fn cross_site_forms_are_refused() {
 #[tokio::test]
 async fn large_forms_are_not_read() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    let (accept, filler) = (format!("/m/{}/accept", delivery.link), "x".repeat(LARGEST_FORM));
-    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    let (accept, filler) = (format!("/m/{}/accept", delivery.link.expose_secret()), "x".repeat(LARGEST_FORM));
+    browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await;
     let refused = browser.post(&accept, &format!("code={}&more={filler}", pickup.last_code())).await;
     assert!(refused.status == StatusCode::UNPROCESSABLE_ENTITY && pickup.signed_requests().is_empty());
 }
@@ -145,11 +145,14 @@ async fn pages_are_served_under_the_public_urls_path() {
         let pickup = PickupGateway::with_url(url).await;
         let delivery = pickup.deliver(MAIL).await;
         let mut browser = pickup.browser().await;
-        let link = format!("{base}/m/{}", delivery.link);
+        let link = format!("{base}/m/{}", delivery.link.expose_secret());
         let page = browser.get(&link).await;
         assert!(page.text().contains(&format!("action=\"{link}/code\"")), "{}", page.text());
         // A reverse proxy may strip the path prefix.
-        assert_eq!(browser.post(&format!("/m/{}/code", delivery.link), "").await.header("location"), link);
+        assert_eq!(
+            browser.post(&format!("/m/{}/code", delivery.link.expose_secret()), "").await.header("location"),
+            link
+        );
         let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", pickup.last_code())).await;
         let cookie = accepted.header("set-cookie");
         let expected = format!("; Path={link}; Max-Age=3600; HttpOnly; SameSite=Lax{secure}");
@@ -160,7 +163,7 @@ async fn pages_are_served_under_the_public_urls_path() {
 #[tokio::test]
 async fn pages_suit_keyboards_and_screen_readers() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    let link = format!("/m/{}", delivery.link);
+    let link = format!("/m/{}", delivery.link.expose_secret());
     let mut pages = vec![browser.get(&link).await];
     browser.post(&format!("{link}/code"), "").await;
     pages.push(browser.get(&link).await);

@@ -15,13 +15,16 @@ async fn gateways_on_postgresql_share_codes_and_sessions() {
     let delivery = pickup.deliver(MAIL).await;
     let mut reader = pickup.accept(&delivery).await;
     reader.router = pickup.browser().await.router;
-    let page = reader.get(&format!("/m/{}/mail", delivery.link)).await;
+    let page = reader.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
     assert!(page.status == StatusCode::OK && page.text().contains("in June."), "{}", page.text());
     assert_eq!(reader.get("/m/a%00b").await.status, StatusCode::NOT_FOUND);
 
     // However many guess at once, each try counts.
     let delivery = pickup.deliver(MAIL).await;
-    let (accept, send) = (format!("/m/{}/accept", delivery.link), format!("/m/{}/code", delivery.link));
+    let (accept, send) = (
+        format!("/m/{}/accept", delivery.link.expose_secret()),
+        format!("/m/{}/code", delivery.link.expose_secret()),
+    );
     pickup.browser().await.post(&send, "").await;
     let wrong = if pickup.last_code() == "000000" { "code=000001" } else { "code=000000" };
     let guesses = (0..12).map(|_| async { pickup.browser().await.post(&accept, wrong).await.status });

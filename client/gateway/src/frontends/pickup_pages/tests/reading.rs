@@ -24,7 +24,7 @@ const RICH: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubj
 #[tokio::test]
 async fn hostile_html_is_harmless_in_its_frame() {
     let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(RICH).await;
-    let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
     let text = page.text();
     assert!(text.contains(">Grüße</h1>") && text.contains("to: evil.example</p>"), "{text}");
     for trace in ["<script", "alert", "spy.example", "<input", "<iframe"] {
@@ -36,14 +36,14 @@ async fn hostile_html_is_harmless_in_its_frame() {
         "default-src 'none'; base-uri 'none'; style-src 'unsafe-inline'; img-src data:; form-action 'self'; \
          frame-ancestors 'none'"
     );
-    let landing_page = browser.get(&format!("/m/{}", delivery.link)).await;
+    let landing_page = browser.get(&format!("/m/{}", delivery.link.expose_secret())).await;
     assert!(!landing_page.header("content-security-policy").contains("unsafe-inline"));
 }
 
 #[tokio::test]
 async fn attachments_are_saved_and_never_shown() {
     let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(RICH).await;
-    let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
     // The picture in the text comes after the attachments.
     assert_eq!(page.text().matches("/mail/files/").count(), 3, "{}", page.text());
     assert!(
@@ -66,7 +66,7 @@ async fn attachments_are_saved_and_never_shown() {
         assert_eq!(file.header("x-content-type-options"), "nosniff");
     }
     for missing in ["0", "9", "x", "-1", "99999999999999999999999"] {
-        let page = browser.get(&format!("/m/{}/mail/files/{missing}", delivery.link)).await;
+        let page = browser.get(&format!("/m/{}/mail/files/{missing}", delivery.link.expose_secret())).await;
         assert_eq!(page.status, StatusCode::NOT_FOUND, "{missing}");
     }
 }
@@ -77,29 +77,29 @@ async fn the_whole_mail_leaves_byte_for_byte() {
     let long = format!("{MAIL}{}", "A line of a long mail.\r\n".repeat(100_000));
     let delivery = pickup.deliver(&long).await;
     let mut browser = pickup.accept(&delivery).await;
-    let file = browser.get(&format!("/m/{}/mail/whole", delivery.link)).await;
+    let file = browser.get(&format!("/m/{}/mail/whole", delivery.link.expose_secret())).await;
     assert!(file.bytes == long.as_bytes());
     assert_eq!(file.header("content-length"), long.len().to_string());
     assert!(file.header("content-disposition").contains(".eml\""), "{:?}", file.headers);
-    let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
     assert!(page.text().contains("only its beginning is shown") && page.bytes.len() < 1 << 20);
 
-    let sent = browser.post(&format!("/m/{}/deliver", delivery.link), "").await;
+    let sent = browser.post(&format!("/m/{}/deliver", delivery.link.expose_secret()), "").await;
     assert!(sent.text().contains("The mail is on its way"));
     let (to, mail) = pickup.backend.mails.lock().unwrap().last().unwrap().clone();
     assert!(to.as_str() == RECIPIENT && mail == long.as_bytes());
     pickup.set_backend(BackendState::Unreachable);
-    let unsent = browser.post(&format!("/m/{}/deliver", delivery.link), "").await;
+    let unsent = browser.post(&format!("/m/{}/deliver", delivery.link.expose_secret()), "").await;
     assert!(unsent.status == StatusCode::SERVICE_UNAVAILABLE && unsent.text().contains("remains available"));
 }
 
 #[tokio::test]
 async fn a_session_ends_after_an_hour_or_on_leaving() {
     let (pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
-    let mail = format!("/m/{}/mail", delivery.link);
+    let mail = format!("/m/{}/mail", delivery.link.expose_secret());
     let cookie = browser.cookie.clone();
     assert_eq!(browser.get(&mail).await.status, StatusCode::OK);
-    browser.post(&format!("/m/{}/leave", delivery.link), "").await;
+    browser.post(&format!("/m/{}/leave", delivery.link.expose_secret()), "").await;
     browser.cookie = cookie;
     assert_eq!(browser.get(&mail).await.status, StatusCode::FORBIDDEN);
     // The mail can be read again with a new code, and is accepted once.
@@ -122,13 +122,13 @@ async fn content_that_is_not_a_mail_can_be_downloaded() {
     for content in ["\0\u{1}\u{2}".to_owned(), "Content-Type: message/rfc822\n\n".repeat(5000)] {
         let delivery = pickup.deliver(&content).await;
         let mut browser = pickup.accept(&delivery).await;
-        let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+        let page = browser.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
         assert!(
             page.status == StatusCode::OK && page.text().contains("Download the whole mail"),
             "{}",
             page.text()
         );
-        let file = browser.get(&format!("/m/{}/mail/whole", delivery.link)).await;
+        let file = browser.get(&format!("/m/{}/mail/whole", delivery.link.expose_secret())).await;
         assert!(file.bytes == content.as_bytes());
     }
 }
@@ -137,6 +137,6 @@ async fn content_that_is_not_a_mail_can_be_downloaded() {
 async fn a_missing_file_is_the_providers_fault() {
     let (pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
     pickup.gateway.store.files().remove(&MailFile::Sealed.name(&delivery.exchange)).await.unwrap();
-    let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+    let page = browser.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
     assert!(page.status == StatusCode::INTERNAL_SERVER_ERROR && page.text().contains("fault in our service"));
 }

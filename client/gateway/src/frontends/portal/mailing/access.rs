@@ -10,7 +10,7 @@ use crate::frontends::portal::mail::content_warnings;
 use crate::frontends::portal::replacement::{self, Replacements};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::model::mailing::{Mailing, RowContent, RowProgress, RowState, UnsentReason, count, held_until};
-use crate::model::{Mail, Stage, is_same};
+use crate::model::{Mail, MailId, MailingId, Stage, is_same};
 use crate::storage::store;
 
 pub(super) struct VisibleMailing {
@@ -46,8 +46,8 @@ impl RowDetails {
 }
 
 impl VisibleMailing {
-    pub(super) async fn open(user: &User, id: &str) -> Result<Self, Failure> {
-        if !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+    pub(super) async fn open(user: &User, id: &MailingId) -> Result<Self, Failure> {
+        if !id.as_str().bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(Failure::NotFound);
         }
         let mailing = user.store().mailing(id).await?.ok_or(Failure::NotFound)?;
@@ -108,7 +108,7 @@ impl VisibleMailing {
     }
 
     /// The ids of the mails without an outcome, with those that were replaced while they were open.
-    pub(super) fn undecided_mails(&self) -> Vec<&str> {
+    pub(super) fn undecided_mails(&self) -> Vec<&MailId> {
         self.rows.iter().flat_map(RowProgress::undecided_mails).collect()
     }
 
@@ -123,7 +123,7 @@ impl VisibleMailing {
         rows: &[RowProgress],
     ) -> store::Result<Vec<RowDetails>> {
         let numbers: Vec<_> = rows.iter().map(|row| row.number).collect();
-        let ids: Vec<_> = rows.iter().filter_map(|row| row.first_letter().mail.as_deref()).collect();
+        let ids: Vec<_> = rows.iter().filter_map(|row| row.first_letter().mail.as_ref()).collect();
         let mails = user.store().mails_by_id(&ids).await?;
         let stored_rows = user.store().mailing_rows(&self.mailing.id, &numbers).await?;
         let replacements = Replacements::read(user, &mails).await?;

@@ -14,8 +14,8 @@ use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::frontends::portal::form::{self, FormView, Problem};
 use crate::frontends::portal::visit::{Failure, PageResult, User, redirect};
 use crate::frontends::portal::{layout, mail};
-use crate::model::Mail;
 use crate::model::mailing::{RowProgress, RowState};
+use crate::model::{Mail, MailingId};
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::staff_actions::StaffAction;
 
@@ -27,20 +27,20 @@ async fn stop_rows(
     visible_mailing: &VisibleMailing,
     withdrawal_reason: Option<&str>,
 ) -> Result<(), Failure> {
-    tracing::info!(user = %user.address, mailing = visible_mailing.mailing.id, "a user of the portal stops a mailing");
+    tracing::info!(user = %user.address, mailing = visible_mailing.mailing.id.as_str(), "a user of the portal stops a mailing");
     let numbers: Vec<_> = visible_mailing.rows.iter().map(|row| row.number).collect();
     Ok(Box::pin(user.store().stop_rows(&visible_mailing.mailing, &numbers, &user.address, withdrawal_reason))
         .await?)
 }
 
 async fn mails(user: &User, rows: &[RowProgress]) -> Result<Vec<Mail>, Failure> {
-    let ids: Vec<_> = rows.iter().filter_map(|row| row.mail.as_deref()).collect();
+    let ids: Vec<_> = rows.iter().filter_map(|row| row.mail.as_ref()).collect();
     Ok(user.store().mails_by_id(&ids).await?)
 }
 
 pub(in crate::frontends::portal) async fn stop(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = VisibleMailing::open(&user, &id).await?;
     if visible_mailing.count_rows(RowState::awaits_invitation) > 0 {
@@ -52,7 +52,7 @@ pub(in crate::frontends::portal) async fn stop(
 /// Continues sending. If other letters have gone to the same people meanwhile, it asks first.
 pub(in crate::frontends::portal) async fn resume(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
     request: Request,
 ) -> PageResult {
     let (fields, _) = form::read(request).await?;
@@ -106,7 +106,7 @@ fn resumption_page(
 
 pub(in crate::frontends::portal) async fn remind(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = VisibleMailing::open(&user, &id).await?;
     let open_rows = visible_mailing.rows_where(RowState::is_invited);
@@ -125,7 +125,7 @@ pub(in crate::frontends::portal) async fn remind(
 /// Marks those failed rows as handled whose letters were downloaded for printing. An outdated page marks none.
 pub(in crate::frontends::portal) async fn dismiss(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = VisibleMailing::open(&user, &id).await?;
     // `open` is the page's count of unhandled rows, which a page of 0.5.0 lacks. It keeps a second click from
@@ -166,7 +166,7 @@ async fn remind_one(user: &User, mail: Mail) -> Result<bool, Failure> {
 
 pub(in crate::frontends::portal) async fn confirm_withdrawal(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     Ok(withdrawal_page(&user, &VisibleMailing::open(&user, &id).await?, &Fields::default(), &[]))
 }
@@ -213,7 +213,7 @@ fn withdrawal_page(
 
 pub(in crate::frontends::portal) async fn withdraw(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
     request: Request,
 ) -> PageResult {
     let (fields, _) = form::read(request).await?;

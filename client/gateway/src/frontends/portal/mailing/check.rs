@@ -17,7 +17,7 @@ use crate::frontends::portal::upload::MAX_FILES;
 use crate::frontends::portal::visit::{Failure, User};
 use crate::frontends::portal::{deadline, letter, send_again};
 use crate::model::mailing::{About, CommonLetter, Mailing, Row};
-use crate::model::{domain, random_id};
+use crate::model::{MailingId, domain, random_id};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::{Draft, Fields};
 
@@ -106,7 +106,7 @@ impl DraftMailing {
         let mailing = Mailing {
             // The prefix avoids collisions with draft ids, which users can choose: files belong to a draft or a mailing
             // by id.
-            id: format!("m{}", random_id()),
+            id: MailingId::new(format!("m{}", random_id())),
             sender,
             author: Some(user.address.clone()),
             created: user.now,

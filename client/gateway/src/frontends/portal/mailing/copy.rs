@@ -14,7 +14,7 @@ use crate::frontends::portal::stored_letter::StoredLetter;
 use crate::frontends::portal::visit::{Failure, PageResult, User, redirect};
 use crate::frontends::portal::{deadline, layout, letter, send_again};
 use crate::model::mailing::CommonLetter;
-use crate::model::{SecondFactor, WaivedAuthFactor, is_same, random_id};
+use crate::model::{MailingId, SecondFactor, WaivedAuthFactor, is_same, random_id};
 use crate::storage::store::portal_drafts::{Draft, Fields};
 
 const COPIED_FIELDS: [&str; 10] = [
@@ -32,7 +32,7 @@ const COPIED_FIELDS: [&str; 10] = [
 
 pub(in crate::frontends::portal) async fn create(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = VisibleMailing::open(&user, &id).await?;
     user.require_sender()?;

@@ -14,7 +14,7 @@ use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::frontends::portal::archive::Archive;
 use crate::frontends::portal::export;
 use crate::frontends::portal::visit::{Failure, PageResult, User};
-use crate::model::SecondFactor;
+use crate::model::{MailingId, SecondFactor};
 use crate::storage::files::SpooledBuffer;
 
 pub(super) const BATCH_SIZE: usize = 50;
@@ -49,7 +49,7 @@ impl CsvList {
             content.reference.clone(),
             content.files.iter().map(|file| file.name.as_str()).collect::<Vec<_>>().join(" | "),
             user.translate(row.state.text_id()),
-            mail.as_ref().map(|mail| mail.exchange.clone()).unwrap_or_default(),
+            mail.as_ref().map(|mail| mail.exchange.to_string()).unwrap_or_default(),
             last_cell.to_owned(),
         ];
         Ok(self.0.write_all(&export::csv_lines(user, vec![cells])?)?)
@@ -83,7 +83,7 @@ impl CsvList {
     }
 }
 
-pub(super) async fn open_for_export(user: &User, id: &str) -> Result<VisibleMailing, Failure> {
+pub(super) async fn open_for_export(user: &User, id: &MailingId) -> Result<VisibleMailing, Failure> {
     let visible_mailing = VisibleMailing::open(user, id).await?;
     tracing::info!(user = %user.address, file = user.uri.path(), "exporting from the portal");
     Ok(visible_mailing)
@@ -98,7 +98,7 @@ pub(super) fn respond(user: &User, visible_mailing: &VisibleMailing, name: &str,
 
 pub(in crate::frontends::portal) async fn list(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = open_for_export(&user, &id).await?;
     let list = std::io::read_to_string(CsvList::of_all_rows(&user, &visible_mailing).await?)?;
@@ -107,7 +107,7 @@ pub(in crate::frontends::portal) async fn list(
 
 pub(in crate::frontends::portal) async fn passphrases(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = open_for_export(&user, &id).await?;
     let list = CsvList::of_rows(&user, &visible_mailing, "factor-passphrase-label", |entry| {
@@ -122,7 +122,7 @@ pub(in crate::frontends::portal) async fn passphrases(
 
 pub(in crate::frontends::portal) async fn certificates(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = open_for_export(&user, &id).await?;
     let (zip, body) = ZipStream::new();

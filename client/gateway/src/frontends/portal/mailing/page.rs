@@ -12,6 +12,7 @@ use crate::common::idn::display_address;
 use crate::delivery::mailing::{content_retention_end, stop_notice};
 use crate::frontends::portal::visit::{PageResult, User, link};
 use crate::frontends::portal::{layout, replacement};
+use crate::model::MailingId;
 use crate::model::mailing::{RowProgress, RowState, UNSENT_RETENTION, UnsentReason, counts_by_status};
 
 const PAGE_SIZE: usize = 50;
@@ -22,7 +23,7 @@ const fn has_problem(row: &RowProgress) -> bool {
 
 pub(in crate::frontends::portal) async fn show(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = VisibleMailing::open(&user, &id).await?;
     let path = visible_mailing.path();

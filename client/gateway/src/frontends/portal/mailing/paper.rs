@@ -18,7 +18,7 @@ use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::frontends::portal::stored_letter::StoredLetter;
 use crate::frontends::portal::visit::{PageResult, User};
 use crate::model::mailing::RowState;
-use crate::model::{Mail, Stage, sender_label};
+use crate::model::{Mail, MailingId, Stage, sender_label};
 use crate::storage::files::SpooledBuffer;
 
 /// Windows allows 260 characters for a whole path.
@@ -26,7 +26,7 @@ const MAX_NAME_BYTES: usize = 150;
 
 pub(in crate::frontends::portal) async fn download(
     Extension(user): Extension<User>,
-    Path(id): Path<String>,
+    Path(id): Path<MailingId>,
 ) -> PageResult {
     let visible_mailing = downloads::open_for_export(&user, &id).await?;
     let (zip, body) = ZipStream::new();
@@ -68,7 +68,7 @@ async fn write(user: &User, visible_mailing: &VisibleMailing, mut zip: ZipStream
                 continue;
             };
             let files = Box::pin(files(user, mail, letter)).await.unwrap_or_else(|error| {
-                tracing::warn!(mail = mail.id, "a ZIP file lacks a letter: {error:#}");
+                tracing::warn!(mail = mail.id.as_str(), "a ZIP file lacks a letter: {error:#}");
                 Vec::new()
             });
             missing_count += usize::from(files.is_empty());

@@ -279,7 +279,7 @@ pub(in crate::frontends::portal) async fn submit(
     if !store.start_mailing(&draft, mailing, letter, &plan.rows).await? {
         return Ok(redirect_to_review(true));
     }
-    tracing::info!(user = %user.address, mailing = mailing.id, rows = plan.rows.len(), "started a mailing");
+    tracing::info!(user = %user.address, mailing = mailing.id.as_str(), rows = plan.rows.len(), "started a mailing");
     Ok(redirect(&format!("/mailings/{}", mailing.id)))
 }
 

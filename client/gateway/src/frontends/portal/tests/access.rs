@@ -2,7 +2,7 @@ use axum::body::Body;
 
 use super::fixture::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, PortalGateway, address};
 use crate::frontends::portal::private_routes;
-use crate::model::{Stage, Task};
+use crate::model::{MailAction, MailId, Stage};
 
 const EVIDENCE: [&str; 7] = [
     "certificate",
@@ -30,7 +30,9 @@ async fn routes_serve_only_the_sender_and_her_managers() {
         let route = route.replace("/drafts/{id}", &draft).replace("{file}", preview.between("/files/", "\""));
         let route = route.replace("{number}", "0");
         for mail in &mails {
-            paths.extend(EVIDENCE.map(|kind| route.replace("{id}", &mail.exchange).replace("{kind}", kind)));
+            paths.extend(
+                EVIDENCE.map(|kind| route.replace("{id}", mail.exchange.as_str()).replace("{kind}", kind)),
+            );
         }
     }
     paths.dedup();
@@ -68,7 +70,7 @@ async fn routes_serve_only_the_sender_and_her_managers() {
             [404; 2]
         );
     }
-    for path in paths.iter().filter(|path| path.contains(&mails[1].exchange)) {
+    for path in paths.iter().filter(|path| path.contains(mails[1].exchange.as_str())) {
         assert!(
             manager.get(path).await.status == 200 || manager.post(path, &[]).await.status == 200,
             "{path}"
@@ -119,15 +121,17 @@ async fn no_route_serves_a_recipient_before_acceptance() {
         let reader = portal.log_in(reader).await.via(&gateway);
         for (route, _) in private_routes().into_iter().filter(|(route, _)| route.starts_with("/mails/")) {
             for kind in EVIDENCE {
-                let route =
-                    route.replace("{id}", &mail.exchange).replace("{kind}", kind).replace("{number}", "0");
+                let route = route
+                    .replace("{id}", mail.exchange.as_str())
+                    .replace("{kind}", kind)
+                    .replace("{number}", "0");
                 assert_eq!(
                     [reader.get(&route).await.status, reader.post(&route, &[]).await.status],
                     [404; 2]
                 );
             }
         }
-        assert!(!gateway.store.is_queued(&Task::Withdraw { mail: mail.id.clone() }).await);
+        assert!(!gateway.store.is_queued(&MailAction::Withdraw.on(&mail.id)).await);
         assert!(!reader.preview(&fields[1..], &[]).await.expect(200, "").text.contains(&path));
         portal.log_in(other_manager).await.via(&gateway).get(&path).await.expect(200, "Termination");
         for stage in [Stage::Sent, Stage::Refused, Stage::Accepted] {
@@ -141,10 +145,10 @@ async fn no_route_serves_a_recipient_before_acceptance() {
             let is_shown = stage == Stage::Accepted;
             assert_eq!(reader.get(&format!("{path}/letter")).await.status == 200, is_shown);
             for list in ["/", "/export.csv", "/certificates.zip"] {
-                for reference in ["", "114", &mail.exchange[..16]] {
+                for reference in ["", "114", &mail.exchange.as_str()[..16]] {
                     let page = reader.get(&format!("{list}?mailbox={mailbox}&reference={reference}")).await;
                     assert_eq!(
-                        page.expect(200, "").text.contains(&mail.exchange),
+                        page.expect(200, "").text.contains(mail.exchange.as_str()),
                         is_shown,
                         "{to}: {page:?}"
                     );
@@ -162,7 +166,7 @@ async fn hidden_mails_do_not_end_the_list() {
     let mut hidden = crate::testing::send(&portal.gateway, ANNA, MANAGER, "Complaint").await;
     hidden.created = hidden.created.plus(fairpost::Span::from_seconds(1));
     for number in 0..60 {
-        [hidden.id, hidden.fingerprint] = [number.to_string(), number.to_string()];
+        (hidden.id, hidden.fingerprint) = (MailId::new(number.to_string()), number.to_string());
         portal.gateway.store.add_mail(&hidden, &[]).await.unwrap();
     }
     let page = portal.log_in(MANAGER).await.get("/").await;

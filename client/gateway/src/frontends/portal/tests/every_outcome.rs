@@ -113,7 +113,7 @@ impl Sender {
             let notification = MessageParser::new().parse(bytes)?;
             let file = notification.attachments().next()?;
             let name = file.attachment_name().filter(|name| name.ends_with("certificate.pdf"))?;
-            let is_about_mail = notification.body_text(0)?.contains(&mail.exchange);
+            let is_about_mail = notification.body_text(0)?.contains(mail.exchange.as_str());
             is_about_mail.then(|| (name.to_owned(), file.decoded().into_owned()))
         };
         let attachment = self.portal.mailboxes.wait_for_mail(ANNA, 0, final_attachment).await;
@@ -179,7 +179,7 @@ async fn one_file_proves_each_letter_for_years() {
         let (name, pdf) = sender.file(*channel, mail).await;
         assert_eq!(gateway.store.expect_mail(&mail.id).await.stage, *stage, "{case}");
         let (exchange, proved_verdict, letter) = verify_offline(&pdf, trust);
-        assert_eq!((&exchange, proved_verdict), (&mail.exchange, *verdict), "{case}");
+        assert_eq!((&exchange, proved_verdict), (&mail.exchange.to_string(), *verdict), "{case}");
         let message =
             MessageParser::new().parse(&letter).unwrap_or_else(|| panic!("{case} proves no letter"));
         assert!(message.body_text(0).unwrap().contains(TEXT), "{case}");
@@ -192,7 +192,8 @@ async fn one_file_proves_each_letter_for_years() {
         let mut copies = vec![sender.fetch(mail, kind).await.1, sender.download(mail, kind).await.1];
         if *stage != Stage::Accepted {
             let link = gateway.store.expect_delivery(&mail.exchange).await.link;
-            let url = format!("{}/m/{link}/certificate", gateway.config.pickup_url().unwrap());
+            let url =
+                format!("{}/m/{}/certificate", gateway.config.pickup_url().unwrap(), link.expose_secret());
             copies.push(
                 crate::common::network::http_client()
                     .build()
@@ -219,7 +220,7 @@ async fn one_file_proves_each_letter_for_years() {
     for ((mail, .., verdict), letter) in sent_mails.iter().zip(letters) {
         assert!(gateway.store.expect_mail(&mail.id).await.is_archived);
         let (name, pdf) = sender.fetch(mail, "certificate").await;
-        assert_eq!(verify_offline(&pdf, trust), (mail.exchange.clone(), *verdict, Vec::new()));
+        assert_eq!(verify_offline(&pdf, trust), (mail.exchange.to_string(), *verdict, Vec::new()));
         assert!(has_hash(&pdf, &letter) && has_hash(&pdf, mail.recipient.as_str().as_bytes()));
         let text = pdf_text(&pdf);
         assert!(

@@ -9,7 +9,7 @@ use super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address}
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::Reader;
-use crate::model::{AddressOrDomain, Mail, Stage};
+use crate::model::{AddressOrDomain, Exchange, Mail, MailId, Stage};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{files_containing, new_storage_cipher, postgres, unpack_zip};
 
@@ -180,7 +180,8 @@ async fn the_reference_reaches_the_sender_alone() {
         received.push(pdf_text(&pdf));
         let link = portal.gateway.store.expect_delivery(&mail.exchange).await.link;
         for page in ["", "/mail", "/mail/whole", "/certificate"] {
-            let url = format!("{}/m/{link}{page}", portal.gateway.config.pickup_url().unwrap());
+            let url =
+                format!("{}/m/{}{page}", portal.gateway.config.pickup_url().unwrap(), link.expose_secret());
             let response = crate::common::network::http_client()
                 .build()
                 .unwrap()
@@ -238,7 +239,7 @@ async fn the_zip_file_accounts_for_every_mail() {
     }
 
     // A mail whose files are lost.
-    [mail.id, mail.fingerprint, mail.exchange] = ["00"; 3].map(str::to_owned);
+    (mail.id, mail.fingerprint, mail.exchange) = (MailId::new("00"), "00".to_owned(), Exchange::new("00"));
     portal.gateway.store.add_mail(&mail, &[]).await.unwrap();
     let files = download().await;
     assert!(files.contains_key("INCOMPLETE.txt") && files.contains_key(&name));

@@ -3,7 +3,7 @@
 use super::filing::{KEEP_EVIDENCE, clean_up_after};
 use super::fixture::{ANNA, PortalGateway};
 use crate::frontends::portal::visit::link;
-use crate::model::{Mail, Stage};
+use crate::model::{Mail, MailId, Stage};
 use crate::testing::{files_containing, postgres, submit};
 
 async fn finds(portal: &PortalGateway, field: &str, typed: &str, mail: &Mail) -> bool {
@@ -23,7 +23,7 @@ async fn check_words(portal: &PortalGateway) {
     let anna = portal.log_in(ANNA).await;
     let page = anna.send(&[("reference", "KP-2026/114 Meier, flat 12/3 a.b_c+Zürich")], &[]).await;
     let mail = portal.mails_of(ANNA).await.remove(0);
-    let number = &mail.exchange[..16];
+    let number = &mail.exchange.as_str()[..16];
     page.expect(200, &format!("<dd>{number}</dd>"));
     let spoken = format!("{} {}", &number[..8], number[8..].to_uppercase());
     for typed in [
@@ -34,7 +34,7 @@ async fn check_words(portal: &PortalGateway) {
         "12.3",
         "zu\u{308}rich",
         &spoken,
-        &mail.exchange,
+        mail.exchange.as_str(),
     ] {
         assert!(finds(portal, "reference", typed, &mail).await, "{typed}");
     }
@@ -54,7 +54,7 @@ async fn check_reindexing(portal: &PortalGateway) {
     let store = &portal.gateway.store;
     let mut mail = portal.gateway.send_to_ben("Old").await;
     for number in 0..130 {
-        [mail.id, mail.fingerprint] = [number.to_string(), number.to_string()];
+        (mail.id, mail.fingerprint) = (MailId::new(number.to_string()), number.to_string());
         mail.options.reference = Some(format!("old/{number}"));
         store.add_mail(&mail, &[]).await.unwrap();
     }

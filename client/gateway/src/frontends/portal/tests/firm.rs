@@ -31,7 +31,7 @@ async fn a_manager_handles_mail_under_her_name() {
     );
     super::notices::post_to_api(&portal, &format!("/mails/{}/withdraw", mail.id), &serde_json::json!({}))
         .await;
-    crate::delivery::support::withdraw(&portal.gateway.store, &mail.id).await.unwrap();
+    crate::delivery::support::withdraw(&portal.gateway.store, mail.id.as_str()).await.unwrap();
     portal.set_stage(&mail, Stage::Withdrawn).await;
     anna.get(&path).await.expect_all(200, &["requested by API (key_", "requested by certified.example.org"]);
 
@@ -79,7 +79,10 @@ async fn the_start_page_covers_all_her_mailboxes() {
     let mail = submit(&portal.gateway, CLERK, BEN, include_str!("inputs/on-behalf.eml")).await.unwrap();
     assert!(!clerk.get("/").await.text.contains("class=\"mark\""));
     portal.set_stage(&mail, Stage::Undeliverable).await;
-    clerk.get("/").await.expect_all(200, &[&mail.exchange, &format!("{PARTNER}<span class=\"mark\"")]);
+    clerk
+        .get("/")
+        .await
+        .expect_all(200, &[mail.exchange.as_str(), &format!("{PARTNER}<span class=\"mark\"")]);
     let page = portal.log_in(PARTNER).await.post(&format!("/mails/{}/dismiss", mail.exchange), &[]).await;
     page.expect_all(200, &[&format!("Marked as handled by {PARTNER}"), &format!("<bdi>{CLERK}")]);
 }

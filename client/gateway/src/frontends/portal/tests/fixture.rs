@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue;
 use crate::frontends::{api, pickup_pages, portal};
-use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
+use crate::model::{AddressOrDomain, Exchange, Mail, MailAction, Stage, TaskOutcome};
 pub(super) use crate::testing::address;
 use crate::testing::{GatewayBuilder, postgres};
 
@@ -130,12 +130,12 @@ impl PortalGateway {
     }
 
     pub(super) async fn mail_at(&self, path: &str) -> Mail {
-        self.gateway.store.mail_by_exchange(&path["/mails/".len()..]).await.unwrap().unwrap()
+        self.gateway.store.mail_by_exchange(&Exchange::new(&path["/mails/".len()..])).await.unwrap().unwrap()
     }
 
     /// Moves a mail to this stage without the cluster, and so without a proof.
     pub(super) async fn set_stage(&self, mail: &Mail, stage: Stage) {
-        let task = Task::Follow { mail: mail.id.clone() };
+        let task = MailAction::Follow.on(&mail.id);
         self.gateway.store.complete(&task, &TaskOutcome::Reached { stage, at: None }).await.unwrap();
     }
 

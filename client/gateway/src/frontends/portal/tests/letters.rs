@@ -2,7 +2,7 @@
 
 use super::fixture::{ANNA, BEN, CLERK, MAX_BYTES, PortalGateway};
 use crate::delivery::erasure;
-use crate::model::{Outage, Stage, TimelineEventKind};
+use crate::model::{Exchange, Outage, Stage, TimelineEventKind};
 use crate::storage::files::SpooledBuffer;
 use crate::testing::submit;
 
@@ -33,7 +33,13 @@ async fn a_letter_is_sent_again_with_everything() {
     let preview = anna.get(&format!("{draft}/preview")).await;
     assert!(!preview.text.contains("copied"), "{preview:?}");
     let again = anna.post(&format!("{draft}/send"), &preview.expect(200, text).revision()).await.mail_path();
-    let second = portal.gateway.store.mail_by_exchange(&again["/mails/".len()..]).await.unwrap().unwrap();
+    let second = portal
+        .gateway
+        .store
+        .mail_by_exchange(&Exchange::new(&again["/mails/".len()..]))
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(second.expires, first.expires, "the period keeps its length");
     let [first, second] = [first, second].map(|mut mail| {
         // These digests cover the Message-ID, which is new.

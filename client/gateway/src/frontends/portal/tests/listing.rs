@@ -1,7 +1,7 @@
 use fairpost::Timestamp;
 
 use super::fixture::{ANNA, BEN, Page, PortalGateway, address};
-use crate::model::{DeliveryReport, Stage, Task};
+use crate::model::{DeliveryReport, Exchange, MailAction, MailId, Stage};
 
 /// 1 January 2026, 23:30 UTC, which is the next day in Rome.
 const START: u64 = 1_767_310_200;
@@ -21,7 +21,8 @@ async fn the_list_pages_filters_and_puts_problems_first() {
     let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
     let mut mail = crate::testing::send(&portal.gateway, "carla@example.org", BEN, "Of a colleague").await;
     for number in 0..COUNT {
-        [mail.id, mail.fingerprint, mail.exchange] = [(); 3].map(|()| number.to_string());
+        let text = number.to_string();
+        (mail.id, mail.exchange, mail.fingerprint) = (MailId::new(&text), Exchange::new(&text), text);
         (mail.sender, mail.recipient) =
             (address("Anna@example.org"), address(&format!("to{number}@example.net")));
         (mail.subject, mail.options.reference) =
@@ -30,10 +31,13 @@ async fn the_list_pages_filters_and_puts_problems_first() {
         store.add_mail(&mail, &[]).await.unwrap();
     }
     for id in ["3", "4"] {
-        store.add_report(id, &DeliveryReport::Delayed("451 mailbox busy".to_owned()), None).await.unwrap();
+        store
+            .add_report(&MailId::new(id), &DeliveryReport::Delayed("451 mailbox busy".to_owned()), None)
+            .await
+            .unwrap();
     }
     for (id, stage) in [("1", Stage::Expired), ("4", Stage::Accepted)] {
-        store.set_stage(Task::Follow { mail: id.to_owned() }, stage).await;
+        store.set_stage(MailAction::Follow.on(&MailId::new(id)), stage).await;
     }
     assert_eq!(numbers(&anna.get("/").await)[..3], [3, 1, COUNT - 1]);
     for (query, expected) in [

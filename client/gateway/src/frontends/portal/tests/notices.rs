@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::fixture::{ANNA, BEN, PortalGateway};
 use crate::frontends::api::keys;
-use crate::model::Task;
+use crate::model::{MailAction, MailId};
 use crate::testing::submit;
 
 const COUNSEL: &str = "counsel@example.com";
@@ -94,7 +94,8 @@ async fn the_api_notifies_the_recipient_only_on_request() {
         portal.await_mail(ANNA, mail["exchange"].as_str().unwrap()).await;
         assert_eq!(post_to_api(&portal, &format!("/mails/{id}/withdraw"), &body).await.0, 202);
         portal.await_mail(copy, "Withdrawn:").await;
-        let is_queued = portal.gateway.store.is_queued(&Task::NotifyWithdrawal { mail: id.to_owned() }).await;
+        let is_queued =
+            portal.gateway.store.is_queued(&MailAction::NotifyWithdrawal.on(&MailId::new(id))).await;
         assert!(copy == COUNSEL || (!is_queued && portal.mailboxes.mails_to(BEN).len() == 1));
     }
     portal.await_mail(BEN, "A correction follows.").await;

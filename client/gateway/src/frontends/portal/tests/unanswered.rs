@@ -7,7 +7,7 @@ use fairpost::{PostingProof, content_proof, delivery_certificate};
 use super::filing::clean_up_after;
 use super::fixture::{ANNA, BEN, MANAGER, PortalGateway};
 use crate::model::retention::days;
-use crate::model::{Stage, Task, TaskOutcome};
+use crate::model::{MailAction, Stage, TaskOutcome};
 use crate::testing::{submit, unpack_zip};
 
 const FOLDER: &str = "confidential-discloses-letters/";
@@ -28,9 +28,9 @@ async fn a_letter_outlasts_a_long_deadline() {
     let until = portal.gateway.texts.get("en").date(mail.expires.plus(days(90)));
     page.expect(200, &format!("Content kept until</dt><dd>{until}</dd>"));
     let expired = TaskOutcome::Reached { stage: Stage::Expired, at: Some(mail.expires) };
-    store.complete(&Task::Follow { mail: mail.id.clone() }, &expired).await.unwrap();
+    store.complete(&MailAction::Follow.on(&mail.id), &expired).await.unwrap();
     store
-        .complete(&Task::Notify { mail: mail.id.clone(), stage: Stage::Expired }, &TaskOutcome::Done)
+        .complete(&MailAction::Notify { stage: Stage::Expired }.on(&mail.id), &TaskOutcome::Done)
         .await
         .unwrap();
     let page = portal.log_in(ANNA).await.get(&path).await;

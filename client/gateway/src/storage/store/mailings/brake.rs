@@ -5,9 +5,8 @@ use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Row as _};
 
 use super::rows::sql_list;
-use crate::model::Attempt;
 use crate::model::mailing::{About, MAX_IN_FLIGHT, Mailing, MailingPlace, UnsentReason};
-use crate::model::task::family;
+use crate::model::{Attempt, MailId, MailingId, TaskKind};
 use crate::storage::store::task_order::CLEAR_QUEUE_POSITION_SQL;
 use crate::storage::store::tasks::LEASE;
 use crate::storage::store::{Result, Store, millis, time, withdrawals};
@@ -92,7 +91,7 @@ impl Store {
     }
 
     /// Whether a mailing's invitation must not be sent. A missing row counts as held, so deleting one sends nothing.
-    pub(crate) async fn is_held(&self, mail: &str) -> Result<bool> {
+    pub(crate) async fn is_held(&self, mail: &MailId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM mailing_rows WHERE mail = $1 AND brake = $2").bind(mail);
         Ok(self.database.fetch_optional(query.bind(Brake::None as i64)).await?.is_none())
     }
@@ -131,7 +130,7 @@ impl Store {
     /// that await a retry.
     pub(crate) async fn queued_invitation_times(
         &self,
-        id: &str,
+        id: &MailingId,
         number: u32,
         with_failed: bool,
     ) -> Result<Vec<Timestamp>> {
@@ -139,7 +138,7 @@ impl Store {
             "SELECT m.created FROM mailing_rows r JOIN tasks t ON t.name = {} \
              JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 AND r.number BETWEEN $4 - 50 AND $4 + 50 \
              AND r.brake = {} AND CASE WHEN t.failing_since IS NULL THEN t.due <= $2 ELSE $3 = 1 END",
-            family::DELIVER.name_sql(&["r.mail"]),
+            TaskKind::Deliver.name_sql(&["r.mail"]),
             Brake::None as i64
         );
         let latest_lease_end = millis(fairpost::now().plus(LEASE).plus(LEASE));
@@ -156,7 +155,7 @@ impl Store {
 /// run twice.
 pub(super) async fn release_holds(
     connection: &mut AnyConnection,
-    id: &str,
+    id: &MailingId,
     skipped_rows: &[u32],
     now: Timestamp,
 ) -> Result<()> {
@@ -168,8 +167,8 @@ pub(super) async fn release_holds(
     let make_due = format!(
         "UPDATE tasks SET due = $2, {CLEAR_QUEUE_POSITION_SQL} WHERE tries = 0 AND name IN \
          (SELECT {} FROM mailing_rows WHERE {is_stopped} UNION SELECT {} FROM mailing_rows WHERE {is_stopped})",
-        family::DELIVER.name_sql(&["mail"]),
-        family::REINVITE.name_sql(&["mail", &format!("'{}'", Attempt::default())])
+        TaskKind::Deliver.name_sql(&["mail"]),
+        TaskKind::Reinvite.name_sql(&["mail", &format!("'{}'", Attempt::default())])
     );
     sqlx::query(AssertSqlSafe(make_due.as_str()))
         .bind(id)

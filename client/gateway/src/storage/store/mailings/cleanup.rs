@@ -5,8 +5,9 @@ use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use crate::common::concurrently;
-use crate::model::AddressOrDomain;
+use crate::model::{AddressOrDomain, MailingId};
 use crate::storage::store::portal_drafts::draft_file_name;
+use crate::storage::store::purge::all_keyed;
 use crate::storage::store::{Result, Store, millis};
 
 /// Deletes the row of the mail `$1`, and makes its mailing's cleanup due. One with a letter has a due time already.
@@ -26,11 +27,11 @@ const DELETE_MAILING: &str = "DELETE FROM mailings WHERE id = $1";
 impl Store {
     /// Deletes the shared message (`letter`) and the files of a mailing whose rows have all become mails, or were
     /// withdrawn.
-    pub(crate) async fn delete_letter_if_unneeded(&self, id: &str) -> anyhow::Result<()> {
+    pub(crate) async fn delete_letter_if_unneeded(&self, id: &MailingId) -> anyhow::Result<()> {
         let update = "UPDATE mailings SET letter = NULL WHERE id = $1 AND NOT EXISTS \
                       (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND state NOT IN ('sent', 'withdrawn'))";
         if self.database.execute(sqlx::query(update).bind(id)).await? > 0 {
-            self.remove_draft_files_by("draft", id).await?;
+            self.remove_draft_files_by("draft", id.as_str()).await?;
         }
         Ok(())
     }
@@ -48,7 +49,7 @@ impl Store {
     pub(in crate::storage::store) async fn remove_old_mailings(&self, now: Timestamp) -> Result<()> {
         let due_mailings = sqlx::query("SELECT id FROM mailings WHERE cleanup_due < $1").bind(millis(now));
         for row in self.database.fetch_all(due_mailings).await? {
-            let id: String = row.try_get("id")?;
+            let id: MailingId = row.try_get("id")?;
             let change = self.database.transact(move |connection| {
                 Box::pin(async move {
                     let expire = "UPDATE mailings SET letter = NULL, cleanup_due = $3 \
@@ -80,18 +81,15 @@ impl Store {
         let select_mailings =
             sqlx::query("SELECT id FROM mailings WHERE lower(sender) = $1").bind(&lowercase_address);
         for row in self.database.fetch_all(select_mailings).await? {
-            let id: String = row.try_get("id")?;
-            self.remove_draft_files_by("draft", &id).await?;
-            self.execute_in_transaction(vec![(DELETE_MAILING, id.clone()), (DELETE_UNSENT_ROWS, id)]).await?;
+            let id: MailingId = row.try_get("id")?;
+            self.remove_draft_files_by("draft", id.as_str()).await?;
+            self.execute_queries(all_keyed([DELETE_MAILING, DELETE_UNSENT_ROWS], &id)).await?;
         }
-        self.execute_in_transaction(vec![
-            (
-                "UPDATE mailings SET author = '', letter = NULL WHERE lower(author) = $1",
-                lowercase_address.clone(),
-            ),
-            ("UPDATE mailings SET stopped_by = '' WHERE lower(stopped_by) = $1", lowercase_address),
-        ])
-        .await
+        let updates = [
+            "UPDATE mailings SET author = '', letter = NULL WHERE lower(author) = $1",
+            "UPDATE mailings SET stopped_by = '' WHERE lower(stopped_by) = $1",
+        ];
+        Ok(self.execute_queries(all_keyed(updates, &lowercase_address)).await?)
     }
 
     /// Adds the missing and damaged files of mailings that can still be sent.

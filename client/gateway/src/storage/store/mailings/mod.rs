@@ -21,7 +21,7 @@ use super::paginated_queries::owner_column;
 use super::portal_drafts::{Draft, Fields, Progress};
 use super::{Result, Store, address, millis, tasks, time};
 use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_RETENTION, UnsentReason};
-use crate::model::{AddressOrDomain, Task, domain};
+use crate::model::{AddressOrDomain, MailingAction, MailingId, domain};
 use brake::Brake;
 pub(super) use brake::{hold_unsent_mails_sql, is_sendable_sql};
 pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
@@ -93,7 +93,7 @@ impl Store {
     /// `last_start`.
     pub(crate) async fn resume_mailing(
         &self,
-        id: &str,
+        id: &MailingId,
         last_start: Timestamp,
         skipped_rows: Vec<u32>,
     ) -> Result<bool> {
@@ -128,7 +128,7 @@ impl Store {
             .map(|_| stopped_rows)
     }
 
-    pub(crate) async fn mailing(&self, id: &str) -> Result<Option<Mailing>> {
+    pub(crate) async fn mailing(&self, id: &MailingId) -> Result<Option<Mailing>> {
         let query = format!("{SELECT_MAILINGS} WHERE id = $1");
         let row = self.database.fetch_optional(sqlx::query(AssertSqlSafe(query.as_str())).bind(id)).await?;
         row.map(|row| self.read_mailing(&row)).transpose()
@@ -154,7 +154,7 @@ impl Store {
     }
 
     /// The message that all of a mailing's recipients get; `None` once no more of them can be sent to.
-    pub(crate) async fn mailing_letter(&self, id: &str) -> Result<Option<CommonLetter>> {
+    pub(crate) async fn mailing_letter(&self, id: &MailingId) -> Result<Option<CommonLetter>> {
         let query = sqlx::query("SELECT letter FROM mailings WHERE id = $1 AND letter IS NOT NULL").bind(id);
         let row = self.database.fetch_optional(query).await?;
         row.map(|row| self.decrypt_json(&row.try_get::<Vec<u8>, _>("letter")?)).transpose()
@@ -179,7 +179,7 @@ impl Store {
 /// Starts or resumes a mailing. The start time is in its tasks' names, since an earlier task may be about to end.
 async fn start(
     connection: &mut AnyConnection,
-    id: &str,
+    id: &MailingId,
     last_start: Timestamp,
     skipped_rows: &[u32],
 ) -> Result<bool> {
@@ -203,8 +203,7 @@ async fn start(
     sqlx::query(AssertSqlSafe(requeue.as_str())).bind(id).execute(&mut *connection).await?;
     brake::release_holds(connection, id, skipped_rows, now).await?;
     // No row has this number, so its task only queues the first one.
-    let first_task =
-        Task::SendRow { mailing: id.to_owned(), start: started_millis.unsigned_abs(), number: 0 };
+    let first_task = MailingAction::SendRow { start: started_millis.unsigned_abs(), number: 0 }.on(id);
     tasks::insert(connection, &[first_task], now).await?;
     summaries::ensure_summary_task(connection, id, now).await?;
     Ok(true)

@@ -8,20 +8,20 @@ use sqlx::{AnyConnection, Row as _};
 use super::Brake;
 use super::brake::SEND_SLOT_TIMEOUT_MILLIS;
 use crate::model::mailing::{Row, RowProgress, RowState, UnsentReason};
-use crate::model::{Mail, Stage};
+use crate::model::{Exchange, Mail, MailingId, Stage};
 use crate::storage::store::attention::REPLACED_STEP;
 use crate::storage::store::{Result, Store, address, decode_error, millis, time};
 
 impl Store {
     /// The progress of each of a mailing's rows (recipients), in their order.
-    pub(crate) async fn mailing_progress(&self, id: &str) -> Result<Vec<RowProgress>> {
+    pub(crate) async fn mailing_progress(&self, id: &MailingId) -> Result<Vec<RowProgress>> {
         self.mailing_progress_with(id, |_| true).await
     }
 
     /// Like `mailing_progress`, but follows only the replacements that are visible.
     pub(crate) async fn mailing_progress_with(
         &self,
-        id: &str,
+        id: &MailingId,
         is_visible: impl Fn(&Mail) -> bool,
     ) -> Result<Vec<RowProgress>> {
         // `told` counts the obstacles that summaries have reported.
@@ -37,7 +37,7 @@ impl Store {
         for stored_row in self.database.fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(id)).await?
         {
             let mut row = read_progress(&stored_row)?;
-            let mut pending = Vec::from_iter(stored_row.try_get::<Option<String>, _>("replaced")?);
+            let mut pending = Vec::from_iter(stored_row.try_get::<Option<Exchange>, _>("replaced")?);
             let mut replacements = Vec::new();
             while !pending.is_empty() {
                 let copies = self.replacements(&pending).await?.into_iter().map(|(_, copy)| copy);
@@ -55,7 +55,7 @@ impl Store {
     }
 
     /// The rows with these numbers, each with the message of its rejection, which may be empty.
-    pub(crate) async fn mailing_rows(&self, id: &str, numbers: &[u32]) -> Result<Vec<(Row, String)>> {
+    pub(crate) async fn mailing_rows(&self, id: &MailingId, numbers: &[u32]) -> Result<Vec<(Row, String)>> {
         let query = format!(
             "SELECT number, recipient, content, detail FROM mailing_rows WHERE mailing = $1 AND number IN ({}) \
              ORDER BY number",
@@ -75,7 +75,7 @@ impl Store {
     }
 
     /// The first row from this number on that waits to be sent.
-    pub(crate) async fn waiting_row(&self, id: &str, from: u32) -> Result<Option<Row>> {
+    pub(crate) async fn waiting_row(&self, id: &MailingId, from: u32) -> Result<Option<Row>> {
         let query = "SELECT number, recipient, content FROM mailing_rows \
                      WHERE mailing = $1 AND number >= $2 AND state = 'waiting' ORDER BY number LIMIT 1";
         let row = self.database.fetch_optional(sqlx::query(query).bind(id).bind(i64::from(from))).await?;
@@ -84,7 +84,7 @@ impl Store {
 
     /// The row with this number, if it waits to be sent, and those that it takes along: the next waiting ones, up to
     /// the first that has failed. A row that has failed stays alone.
-    pub(crate) async fn row_group(&self, id: &str, number: u32, max_rows: usize) -> Result<Vec<Row>> {
+    pub(crate) async fn row_group(&self, id: &MailingId, number: u32, max_rows: usize) -> Result<Vec<Row>> {
         let query = format!(
             "SELECT number, recipient, content, failing_since FROM mailing_rows \
              WHERE mailing = $1 AND number >= $2 AND state = 'waiting' ORDER BY number LIMIT {max_rows}"
@@ -110,7 +110,7 @@ impl Store {
     /// Marks those of these rows that are still waiting as unsent.
     pub(crate) async fn mark_rows_unsent(
         &self,
-        id: &str,
+        id: &MailingId,
         numbers: &[u32],
         reason: UnsentReason,
         detail: &str,
@@ -128,7 +128,7 @@ impl Store {
     }
 
     /// Records that these rows' letters have been downloaded, to be sent on paper.
-    pub(crate) async fn mark_downloaded(&self, id: &str, numbers: &[u32]) -> Result<()> {
+    pub(crate) async fn mark_downloaded(&self, id: &MailingId, numbers: &[u32]) -> Result<()> {
         let update = format!(
             "UPDATE mailing_rows SET downloaded = 1 WHERE mailing = $1 AND number IN ({})",
             sql_list(numbers)
@@ -139,7 +139,7 @@ impl Store {
     /// Returns the time of the row's first failure; `None` if it no longer waits.
     pub(crate) async fn record_row_failure(
         &self,
-        id: &str,
+        id: &MailingId,
         number: u32,
         now: Timestamp,
     ) -> Result<Option<Timestamp>> {
@@ -226,7 +226,7 @@ fn read_progress(row: &AnyRow) -> Result<RowProgress> {
 /// Each row is its number, its recipient and its encrypted content.
 pub(super) async fn insert(
     connection: &mut AnyConnection,
-    id: &str,
+    id: &MailingId,
     rows: &[(i64, String, Vec<u8>)],
 ) -> Result<()> {
     let values: Vec<_> = (0..rows.len())

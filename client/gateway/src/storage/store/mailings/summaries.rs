@@ -5,11 +5,11 @@ use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Row as _};
 
 use crate::model::mailing::{Phase, RowProgress};
-use crate::model::{MailingPlace, Task};
+use crate::model::{MailId, MailingAction, MailingId, MailingPlace};
 use crate::storage::store::{Result, Store, millis, tasks, time};
 
 pub(crate) struct SummaryState {
-    id: String,
+    id: MailingId,
     summary_task_id: i64,
     /// Incremented by each change that a summary may have to report.
     revision: i64,
@@ -19,7 +19,11 @@ pub(crate) struct SummaryState {
 
 impl Store {
     /// The state of a mailing's summaries; `None` if `summary_task_id` is no longer the id of the task that sends them.
-    pub(crate) async fn summary_state(&self, id: &str, summary_task_id: i64) -> Result<Option<SummaryState>> {
+    pub(crate) async fn summary_state(
+        &self,
+        id: &MailingId,
+        summary_task_id: i64,
+    ) -> Result<Option<SummaryState>> {
         let query =
             sqlx::query("SELECT revision, told, told_at FROM mailings WHERE id = $1 AND watcher = $2");
         let Some(row) = self.database.fetch_optional(query.bind(id).bind(summary_task_id)).await? else {
@@ -103,10 +107,13 @@ impl Store {
 
 /// Begins the row of this mail anew, if it has one, because a replacement is its letter now. The mailing gets another
 /// last summary.
-pub(in crate::storage::store) async fn reopen_row(connection: &mut AnyConnection, mail: &str) -> Result<()> {
+pub(in crate::storage::store) async fn reopen_row(
+    connection: &mut AnyConnection,
+    mail: &MailId,
+) -> Result<()> {
     let select = sqlx::query("SELECT mailing FROM mailing_rows WHERE mail = $1").bind(mail);
     let Some(row) = select.fetch_optional(&mut *connection).await? else { return Ok(()) };
-    let id: String = row.try_get("mailing")?;
+    let id: MailingId = row.try_get("mailing")?;
     ensure_summary_task(connection, &id, fairpost::now()).await?;
     let reopen = sqlx::query("UPDATE mailings SET told = $2 WHERE id = $1 AND told > $2");
     reopen.bind(&id).bind(Phase::Open as i64).execute(&mut *connection).await?;
@@ -117,7 +124,7 @@ pub(in crate::storage::store) async fn reopen_row(connection: &mut AnyConnection
 /// Keeps the mailing's summary task from ending, or queues a new one. `watcher` is that task's id, or 0 without one.
 pub(super) async fn ensure_summary_task(
     connection: &mut AnyConnection,
-    id: &str,
+    id: &MailingId,
     due_at: Timestamp,
 ) -> Result<()> {
     let update = "UPDATE mailings SET revision = revision + 1, \
@@ -125,6 +132,6 @@ pub(super) async fn ensure_summary_task(
     let Some(row) = sqlx::query(update).bind(id).fetch_optional(&mut *connection).await? else {
         return Ok(());
     };
-    let task = Task::Summarize { mailing: id.to_owned(), watcher: row.try_get("watcher")? };
+    let task = MailingAction::Summarize { watcher: row.try_get("watcher")? }.on(id);
     tasks::insert(connection, &[task], due_at).await
 }

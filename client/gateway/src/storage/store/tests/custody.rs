@@ -11,7 +11,8 @@ use fairpost::{Protocol, Timestamp};
 use crate::model::custody::{Backup, Item, MailFile, MailRows, Period, Periods, Reader};
 use crate::model::retention::days;
 use crate::model::{
-    DeliveryReport, Mail, MailForPickup, ReceivedMail, ReceivedStage, SecondFactor, Stage, Task, random_id,
+    DeliveryReport, Exchange, Mail, MailAction, MailForPickup, PickupLink, ReceivedMail, ReceivedStage,
+    SecondFactor, Stage, random_id,
 };
 use crate::storage::store::custody::Candidates;
 use crate::storage::store::purge::Occasion;
@@ -59,7 +60,7 @@ impl<'t> Case<'t> {
         let (cluster, language) = ("one".to_owned(), "en".to_owned());
         let (identity, verdict, token) = (None, None, None);
         let delivery = MailForPickup {
-            link: random_id(),
+            link: PickupLink::new(random_id()),
             exchange: exchange.clone(),
             cluster,
             sender,
@@ -81,7 +82,7 @@ impl<'t> Case<'t> {
         } else {
             store.add_mail_for(&self.mail, Some(&delivery), &[]).await.unwrap();
             for stage in [Stage::Sent].into_iter().chain(stage) {
-                store.set_stage(Task::Follow { mail: id.clone() }, stage).await;
+                store.set_stage(MailAction::Follow.on(&id), stage).await;
             }
             store.add_report(&id, &DeliveryReport::AutoReply, None).await.unwrap();
             let row = "INSERT INTO mailing_rows (mailing, number, recipient, content, state, mail) \
@@ -140,10 +141,10 @@ impl<'t> Case<'t> {
 
     /// The items that exist. A mail's copies have tests of their own.
     async fn stored_items(&self, store: &Store) -> Vec<Item> {
-        let Mail { id, exchange, .. } = &self.mail;
+        let (id, exchange) = (self.mail.id.as_str(), self.mail.exchange.as_str());
         let mut items = Vec::new();
         for file in MailFile::ALL {
-            let exists = store.files().try_exists(&file.name(exchange)).await.unwrap();
+            let exists = store.files().try_exists(&file.name(&self.mail.exchange)).await.unwrap();
             items.extend(exists.then_some(Item::File(*file)));
         }
         for rows in MailRows::ALL {
@@ -205,7 +206,7 @@ fn line(label: &str, items: &[Item], all: &[Item]) -> String {
 }
 
 /// Purges the cleanup's candidates, so that a mail which their queries miss keeps its items.
-async fn clean_up(store: &Store, now: Timestamp, only_exchange: Option<&str>) {
+async fn clean_up(store: &Store, now: Timestamp, only_exchange: Option<&Exchange>) {
     let [content, evidence] = [90, 3650].map(|days| Some(Period { days, reduction: None }));
     let periods = Periods { content, evidence, opening_days: Some(7) };
     store.end_domain_retention(now).await.unwrap();

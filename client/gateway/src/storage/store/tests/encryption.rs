@@ -6,6 +6,7 @@ use sqlx::Row as _;
 
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
+use crate::model::{MailId, PickupLink};
 use crate::storage::files::{EncryptedFiles, Files};
 use crate::storage::store::{Database, schema, snapshot};
 use crate::testing::{
@@ -93,11 +94,14 @@ async fn migrate_and_compare(config: Config) {
     for is_encrypted in [false, true] {
         let on_disk = |secret: &[u8]| !files_containing(&gateway.config.data, secret).is_empty();
         for (id, subject) in &subjects {
-            assert_eq!(&gateway.store.expect_mail(id).await.subject, subject);
+            assert_eq!(&gateway.store.expect_mail(&MailId::new(id)).await.subject, subject);
             assert!(!(is_encrypted && on_disk(subject.as_bytes())), "{subject}");
         }
         for (link, token) in &tokens {
-            assert_eq!(gateway.store.delivery(link).await.unwrap().unwrap().token.as_ref(), Some(token));
+            assert_eq!(
+                gateway.store.delivery(&PickupLink::new(link)).await.unwrap().unwrap().token.as_ref(),
+                Some(token)
+            );
             assert!(!(is_encrypted && on_disk(token)), "the token of {link}");
         }
         for (content, name) in &files {

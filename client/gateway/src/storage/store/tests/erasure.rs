@@ -20,7 +20,7 @@ async fn no_file_names_an_erased_customer() {
     assert!(!files_containing(&gateway.config.data, ANNA).is_empty());
 
     gateway.store.erase(&Address::parse("Anna@example.org").unwrap()).await.unwrap();
-    for trace in [ANNA, "ben@example.net", &mail.exchange, "billing"] {
+    for trace in [ANNA, "ben@example.net", mail.exchange.as_str(), "billing"] {
         assert!(files_containing(&gateway.config.data, trace).is_empty(), "{trace}");
     }
     assert!(stored_file(&gateway, &mail.sealed_file()).await.is_none());

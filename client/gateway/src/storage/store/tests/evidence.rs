@@ -2,7 +2,7 @@
 
 use fairpost::Span;
 
-use crate::model::{AddressOrDomain, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{AddressOrDomain, MailAction, PickupLink, Stage, TaskOutcome, TimelineEventKind};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{Provider, postgres, submit};
 
@@ -17,12 +17,10 @@ async fn evidence_is_kept_alike_in_both_databases() {
             (submit(&gateway, "anna@example.org", "ben@example.net", text).await.unwrap(), &gateway.store);
         let (owner, now) = (AddressOrDomain::Address(mail.sender.clone()), fairpost::now);
         let reach = async |stage| {
-            store
-                .complete(&Task::Deliver { mail: mail.id.clone() }, &TaskOutcome::Reached { stage, at: None })
-                .await
+            store.complete(&MailAction::Deliver.on(&mail.id), &TaskOutcome::Reached { stage, at: None }).await
         };
         let is_notified = async || {
-            store.take_tasks(now(), 9).await.unwrap().iter().any(|leased| leased.task.kind() == "notify")
+            store.take_tasks(now(), 9).await.unwrap().iter().any(|leased| leased.task.label() == "notify")
         };
 
         reach(Stage::Sent).await.unwrap();
@@ -41,7 +39,7 @@ async fn evidence_is_kept_alike_in_both_databases() {
         assert_eq!(store.timeline(&mail.exchange).await.unwrap().len(), 1 + 20);
 
         let ends = now().plus(Span::from_seconds(900));
-        store.add_login("digest", "link", ends, b"login").await.unwrap();
+        store.add_login("digest", &PickupLink::new("link"), ends, b"login").await.unwrap();
         assert!(
             store.login("digest", now()).await.unwrap().is_some()
                 && store.login("digest", ends).await.unwrap().is_none()
@@ -49,7 +47,7 @@ async fn evidence_is_kept_alike_in_both_databases() {
         assert!(store.remove_login("digest").await.unwrap() && !store.remove_login("digest").await.unwrap());
 
         reach(Stage::Expired).await.unwrap();
-        let events = store.events_of(&owner, None, Some(mail.id.clone()), None, 9).await.unwrap();
+        let events = store.events_of(&owner, None, Some(&mail.id), None, 9).await.unwrap();
         assert_eq!(store.events_of(&owner, None, None, Some(events[0].cursor()), 9).await.unwrap().len(), 1);
         let filter = MailFilter {
             reference: Some("r1".to_owned()),

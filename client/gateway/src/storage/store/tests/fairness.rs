@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use sqlx::Executor as _;
 
-use crate::model::{Mail, Stage, Task, TaskOutcome};
+use crate::model::{Mail, MailAction, Stage, Task, TaskKind, TaskOutcome};
 use crate::storage::store::Store;
 use crate::storage::store::task_order::Capacity;
 use crate::testing::{Provider, postgres, send};
@@ -50,7 +50,7 @@ async fn check_turns(database: &str, sizes: [u32; 2]) {
     let (store, [utility, clinic]) = store_with_mails(&provider, database).await;
     for size in sizes {
         add_tasks(&store, "deliver", &utility, size).await;
-        let letter = Task::Deliver { mail: clinic.id.clone() };
+        let letter = MailAction::Deliver.on(&clinic.id);
         for _ in 0..2 {
             store.add_task_at(letter.clone(), now()).await.unwrap();
             assert!(lease(&store, 8).await.contains(&letter), "behind {size}");
@@ -60,7 +60,7 @@ async fn check_turns(database: &str, sizes: [u32; 2]) {
     let (throttled, mails_only) = (["example.org".to_owned()], Capacity { background: 0, ..8.into() });
     add_tasks(&store, "deliver", &clinic, 3).await;
     let leased = store.lease_except_throttled(now(), mails_only, &throttled).await.unwrap();
-    assert!(leased.len() == 3 && leased.iter().all(|leased| leased.task.mail() == clinic.id));
+    assert!(leased.len() == 3 && leased.iter().all(|leased| leased.task.mail() == Some(&clinic.id)));
     for (domain, count) in [("example.org", 1), ("example.com", 0)] {
         assert_eq!(store.lease_mail_of(now(), domain).await.unwrap().len(), count);
     }
@@ -68,12 +68,12 @@ async fn check_turns(database: &str, sizes: [u32; 2]) {
         add_tasks(&store, kind, &utility, 100).await;
     }
     let mail = || utility.id.clone();
-    let notice = Task::Notify { mail: mail(), stage: Stage::Accepted };
+    let notice = MailAction::Notify { stage: Stage::Accepted }.on(&mail());
     store.add_task_at(notice.clone(), now()).await.unwrap();
     store.poll_exchange_now(&utility.exchange).await.unwrap();
-    store.make_due_now(&Task::Withdraw { mail: mail() }).await.unwrap();
+    store.make_due_now(&MailAction::Withdraw.on(&mail())).await.unwrap();
     let awaited =
-        HashSet::from([notice.clone(), Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]);
+        HashSet::from([notice.clone(), MailAction::Follow.on(&mail()), MailAction::Withdraw.on(&mail())]);
     let spare = Capacity { total: 8, bulk_mails: 0, background: 0 };
     assert_eq!(HashSet::from_iter(lease(&store, spare).await), awaited);
     store.add_task_at(notice.clone(), now()).await.unwrap();
@@ -124,7 +124,7 @@ async fn a_newer_versions_tasks_are_left_alone() {
     add_tasks(&store, "print", &mail, 20).await;
     sql(&store, "UPDATE tasks SET class = 1, lane = '11example.org', turn = 0").await;
     add_tasks(&store, "print", &mail, 1100).await;
-    let letter = Task::Deliver { mail: mail.id };
+    let letter = MailAction::Deliver.on(&mail.id);
     store.add_task_at(letter.clone(), now()).await.unwrap();
     assert_eq!(store.take_tasks(now(), 8).await.unwrap().len(), 1);
     store.complete(&letter, &TaskOutcome::Done).await.unwrap();
@@ -132,11 +132,11 @@ async fn a_newer_versions_tasks_are_left_alone() {
 }
 
 #[tokio::test]
-async fn every_family_of_tasks_is_leased() {
+async fn every_kind_of_task_is_leased() {
     let provider = Provider::new();
     let (store, [mail, _]) = store_with_mails(&provider, "").await;
-    for family in crate::model::task::family::ALL {
-        add_tasks(&store, family.word(), &mail, 1).await;
+    for kind in TaskKind::ALL {
+        add_tasks(&store, kind.word(), &mail, 1).await;
     }
     store.take_tasks(now(), 64).await.unwrap();
     assert_eq!(sql(&store, "DELETE FROM tasks WHERE tries = 0").await, 0);

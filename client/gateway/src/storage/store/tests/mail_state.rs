@@ -3,8 +3,7 @@
 use fairpost::Span;
 
 use crate::model::mail_state::{HAS_VERDICT, IS_UNDECIDABLE, LACKS_VERDICT};
-use crate::model::task::family::{DELIVER, RETRY};
-use crate::model::{Attempt, Mail, Stage, Task};
+use crate::model::{Attempt, Mail, MailAction, Stage, TaskKind};
 use crate::testing::Provider;
 
 #[tokio::test]
@@ -53,14 +52,21 @@ async fn task_names_agree_with_their_sql() {
     let (_provider, gateway) = Provider::with_gateway().await;
     let id = gateway.send_to_ben("Lease").await.id;
     let attempt = Attempt { number: 12, is_link_only: true };
-    let retry = Task::Retry { mail: id.clone(), attempt };
+    let retry = MailAction::Retry { attempt }.on(&id);
     gateway.store.make_due_now(&retry).await.unwrap();
     for (query, expected) in [
-        (DELIVER.mails_sql(), id.clone()),
-        (RETRY.mails_sql(), id.clone()),
-        (format!("SELECT {} FROM mails", RETRY.name_sql(&["id", &format!("'{attempt}'")])), retry.name()),
+        (TaskKind::Deliver.mails_sql(), id.to_string()),
+        (TaskKind::Retry.mails_sql(), id.to_string()),
         (
-            format!("SELECT {} FROM tasks WHERE name LIKE '{}'", RETRY.parts_sql(), RETRY.pattern(&id)),
+            format!("SELECT {} FROM mails", TaskKind::Retry.name_sql(&["id", &format!("'{attempt}'")])),
+            retry.name(),
+        ),
+        (
+            format!(
+                "SELECT {} FROM tasks WHERE name LIKE '{}'",
+                TaskKind::Retry.parts_sql(),
+                TaskKind::Retry.pattern(&id)
+            ),
             format!("{id}:{attempt}"),
         ),
     ] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairpost::{Span, Timestamp};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
-use crate::model::{AddressOrDomain, KeyPurpose, Task};
+use crate::model::{AddressOrDomain, Exchange, ExchangeAction, KeyPurpose, MailId, PickupLink};
 use crate::storage::store::rate_limits::RateLimit;
 use crate::storage::store::{Database, Store, fence, read_count, schema, sqlite_address, time};
 use crate::testing::{new_storage_cipher, postgres};
@@ -63,16 +63,19 @@ async fn check_migration(address: &str) {
     let store = Store::open(address, files.path().to_str().unwrap(), new_storage_cipher()).await.unwrap();
     let database = store.database();
 
-    assert!(store.is_erased("erased").await.unwrap() && !store.is_erased("open").await.unwrap());
     assert!(
-        store.delivery("tombstone").await.unwrap().is_none()
-            && store.delivery("real").await.unwrap().is_some()
+        store.is_erased(&Exchange::new("erased")).await.unwrap()
+            && !store.is_erased(&Exchange::new("open")).await.unwrap()
     );
     assert!(
-        store.is_queued(&Task::Erase { exchange: "erased".to_owned() }).await,
+        store.delivery(&PickupLink::new("tombstone")).await.unwrap().is_none()
+            && store.delivery(&PickupLink::new("real")).await.unwrap().is_some()
+    );
+    assert!(
+        store.is_queued(&ExchangeAction::Erase.on(&Exchange::new("erased"))).await,
         "its stored response is redacted"
     );
-    assert_eq!(store.timeline_names("bounced").await, ["link_disabled"]);
+    assert_eq!(store.timeline_names(&Exchange::new("bounced")).await, ["link_disabled"]);
 
     let passes = async |name, limit, at| store.pass_rate_limit(name, limit, time(at)).await.unwrap();
     let hour = Span::from_seconds(3600);
@@ -92,9 +95,9 @@ async fn check_migration(address: &str) {
     let owner = AddressOrDomain::Domain("example.org".to_owned());
     assert_eq!(store.usage(Some(&owner), None).await.unwrap()[0].mails, 11);
     assert_eq!(store.current_owner_usage(&owner, None).await.unwrap()[0].mails, 1);
-    assert_eq!(store.expect_mail("1").await.bounce.as_deref(), Some("550 unknown"));
-    assert_eq!(store.expect_mail("2").await.bounce, None);
-    let domain_end = database.custody("bounced").await.unwrap().sent.unwrap().term.domain_end;
+    assert_eq!(store.expect_mail(&MailId::new("1")).await.bounce.as_deref(), Some("550 unknown"));
+    assert_eq!(store.expect_mail(&MailId::new("2")).await.bounce, None);
+    let domain_end = database.custody(&Exchange::new("bounced")).await.unwrap().sent.unwrap().term.domain_end;
     assert_eq!(Some(domain_end), Timestamp::from_millis(400));
     for rows in [
         "erasures WHERE erased = 700",

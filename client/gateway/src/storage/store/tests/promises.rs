@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use fairpost::{Protocol, Span, Spool, Timestamp};
 use futures::future::{join_all, try_join_all};
 
-use crate::model::{DeliveryReport, Mail, MailForPickup, Stage, Task, TaskOutcome};
+use crate::model::{
+    DeliveryReport, Mail, MailAction, MailForPickup, MailId, PickupLink, Stage, Task, TaskOutcome,
+};
 use crate::storage::store::Store;
 use crate::storage::store::tasks::{LEASE, LeasedTask};
 use crate::testing::{new_storage_cipher, postgres, stored_mail};
@@ -31,7 +33,7 @@ impl Gateways {
     }
 
     async fn stage(&self, id: &str) -> Stage {
-        self.two.expect_mail(id).await.stage
+        self.two.expect_mail(&MailId::new(id)).await.stage
     }
 
     /// Leases the due tasks, and returns their sorted names.
@@ -55,7 +57,7 @@ fn mail(id: &str) -> Mail {
 
 fn delivery(mail: &Mail, link: &str) -> MailForPickup {
     MailForPickup {
-        link: link.to_owned(),
+        link: PickupLink::new(link),
         exchange: mail.exchange.clone(),
         cluster: mail.cluster.clone(),
         sender: mail.sender.clone(),
@@ -71,7 +73,7 @@ fn delivery(mail: &Mail, link: &str) -> MailForPickup {
 }
 
 fn deliver(id: &str) -> Task {
-    Task::Deliver { mail: id.to_owned() }
+    MailAction::Deliver.on(&MailId::new(id))
 }
 
 fn reached(stage: Stage) -> TaskOutcome {
@@ -83,8 +85,8 @@ fn reached(stage: Stage) -> TaskOutcome {
 async fn the_same_mail_is_stored_once(gateways: &Gateways) {
     let mail = mail("same");
     let repeats: Vec<Mail> =
-        (0..8).map(|number| Mail { id: format!("same{number}"), ..mail.clone() }).collect();
-    let tasks: Vec<[Task; 1]> = repeats.iter().map(|mail| [deliver(&mail.id)]).collect();
+        (0..8).map(|number| Mail { id: MailId::new(format!("same{number}")), ..mail.clone() }).collect();
+    let tasks: Vec<[Task; 1]> = repeats.iter().map(|mail| [deliver(mail.id.as_str())]).collect();
     let stores = [&gateways.one, &gateways.two].into_iter().cycle();
     let added =
         repeats.iter().zip(&tasks).zip(stores).map(|((mail, tasks), store)| store.add_mail(mail, tasks));
@@ -95,7 +97,7 @@ async fn the_same_mail_is_stored_once(gateways: &Gateways) {
     assert_eq!(stored, Mail { id: stored.id.clone(), ..mail });
     assert_eq!(
         gateways.lease_due(fairpost::now()).await,
-        [deliver(&stored.id).name()],
+        [deliver(stored.id.as_str()).name()],
         "only what was stored is sent"
     );
 }
@@ -114,16 +116,16 @@ async fn a_mail_has_one_end(gateways: &Gateways) {
         store.complete(&task, &reached(end)).await
     });
     try_join_all(completions).await.unwrap();
-    let end = gateways.two.expect_mail(id).await;
+    let end = gateways.two.expect_mail(&MailId::new(id)).await;
     assert!(
         final_stages.contains(&end.stage) && end.decided == Timestamp::from_seconds(1_772_450_000),
         "{end:?}"
     );
     for later in [Stage::Sent, Stage::Refused] {
         gateways.one.complete(&task, &reached(later)).await.unwrap();
-        assert_eq!(gateways.one.expect_mail(id).await, end);
+        assert_eq!(gateways.one.expect_mail(&MailId::new(id)).await, end);
     }
-    assert!(!gateways.one.mark_undeliverable(id, "mailbox full").await.unwrap());
+    assert!(!gateways.one.mark_undeliverable(&MailId::new(id), "mailbox full").await.unwrap());
     assert_eq!(gateways.stage(id).await, end.stage);
 
     let name = end.stage.name();
@@ -151,7 +153,7 @@ async fn a_stage_and_its_tasks_come_together(gateways: &Gateways) {
     assert!(gateways.one.add_mail(&mail("never"), &[deliver("never")]).await.is_err());
     rename("attempts", "tries").await;
     assert_eq!(gateways.stage(id).await, Stage::Sealed);
-    assert!(gateways.two.mail("never").await.unwrap().is_none());
+    assert!(gateways.two.mail(&MailId::new("never")).await.unwrap().is_none());
 
     let webhook = "INSERT INTO api_webhooks (id, owner, url, events, secret, created, failing, failure, disabled) \
                    SELECT id, domain, '', '', encrypted_subject, 0, 0, '', 0 FROM mails WHERE id = $1";
@@ -192,7 +194,7 @@ async fn nobody_takes_a_task_twice(gateways: &Gateways) {
 async fn mails_go_before_notices(gateways: &Gateways) {
     let earlier = Timestamp::from_seconds(fairpost::now().seconds() - 60).unwrap();
     for number in 0..8 {
-        let notify = Task::Notify { mail: format!("{number}"), stage: Stage::Sent };
+        let notify = MailAction::Notify { stage: Stage::Sent }.on(&MailId::new(format!("{number}")));
         gateways.one.make_due_now(&notify).await.unwrap();
         gateways.one.put_back(&LeasedTask { task: notify, tries: 0 }, earlier, false).await.unwrap();
         gateways.one.make_due_now(&deliver(&format!("{number}"))).await.unwrap();
@@ -201,7 +203,7 @@ async fn mails_go_before_notices(gateways: &Gateways) {
     for _ in 0..4 {
         let leased = gateways.two.take_tasks(fairpost::now(), 4).await.unwrap();
         assert_eq!(leased.len(), 4);
-        mails.push(leased.iter().filter(|leased| leased.task.kind() == "deliver").count());
+        mails.push(leased.iter().filter(|leased| leased.task.label() == "deliver").count());
     }
     assert_eq!(mails, [3, 3, 2, 0]);
 }
@@ -210,7 +212,7 @@ async fn mails_go_before_notices(gateways: &Gateways) {
 async fn what_is_stored_comes_back(gateways: &Gateways) {
     let sent = gateways.add("stored").await;
     for found in [
-        gateways.two.mail("stored").await,
+        gateways.two.mail(&MailId::new("stored")).await,
         gateways.two.mail_by_exchange(&sent.exchange).await,
         gateways.two.mail_by_fingerprint(&sent.fingerprint).await,
     ] {
@@ -227,12 +229,12 @@ async fn what_is_stored_comes_back(gateways: &Gateways) {
     let now = fairpost::now().plus(Span::from_seconds(400));
     let backlog = gateways.two.database.backlog(now).await.unwrap();
     assert_eq!((backlog.all, backlog.overdue, backlog.failing), (1, 1, 0));
-    gateways.two.mark_undeliverable("stored", "mailbox full").await.unwrap();
-    assert_eq!(gateways.one.expect_mail("stored").await.bounce.unwrap(), "mailbox full");
+    gateways.two.mark_undeliverable(&MailId::new("stored"), "mailbox full").await.unwrap();
+    assert_eq!(gateways.one.expect_mail(&MailId::new("stored")).await.bounce.unwrap(), "mailbox full");
 
     let mut delivery = delivery(&sent, "0123456789abcdef");
     assert!(gateways.one.add_delivery(&delivery).await.unwrap());
-    let repeated = MailForPickup { link: "other".to_owned(), ..delivery.clone() };
+    let repeated = MailForPickup { link: PickupLink::new("other"), ..delivery.clone() };
     assert!(!gateways.two.add_delivery(&repeated).await.unwrap());
     assert_eq!(gateways.two.delivery(&delivery.link).await.unwrap().as_ref(), Some(&delivery));
 
@@ -273,13 +275,13 @@ async fn old_mails_are_removed_with_files(gateways: &Gateways) {
     assert_eq!(gateways.two.remove_old(deadline).await.unwrap(), 0);
     let later = deadline.plus(Span::from_millis(1));
     assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1, "a mail with a pending notification stays");
-    let notify = Task::Notify { mail: "over".to_owned(), stage: Stage::Accepted };
+    let notify = MailAction::Notify { stage: Stage::Accepted }.on(&MailId::new("over"));
     gateways.one.complete(&notify, &TaskOutcome::Done).await.unwrap();
     assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1);
-    assert!(gateways.one.delivery("link of another provider").await.unwrap().is_none());
+    assert!(gateways.one.delivery(&PickupLink::new("link of another provider")).await.unwrap().is_none());
     for (mail, link, stored, is_kept) in cases {
         assert_eq!(gateways.one.mail(&mail.id).await.unwrap().is_some(), is_kept);
-        assert_eq!(gateways.one.delivery(&link).await.unwrap().is_some(), is_kept);
+        assert_eq!(gateways.one.delivery(&PickupLink::new(&link)).await.unwrap().is_some(), is_kept);
         for name in stored {
             assert_eq!(files.get(&name).await.unwrap().is_some(), is_kept, "{name}");
         }
@@ -288,19 +290,26 @@ async fn old_mails_are_removed_with_files(gateways: &Gateways) {
 
 async fn reports_are_kept_once_and_limited(gateways: &Gateways) {
     let (store, delay) = (&gateways.one, DeliveryReport::Delayed("451 later".to_owned()));
-    assert!(store.add_report("1", &delay, None).await.unwrap());
+    assert!(store.add_report(&MailId::new("1"), &delay, None).await.unwrap());
     assert!(
-        !gateways.two.add_report("1", &DeliveryReport::Delayed("451 again".to_owned()), None).await.unwrap()
+        !gateways
+            .two
+            .add_report(&MailId::new("1"), &DeliveryReport::Delayed("451 again".to_owned()), None)
+            .await
+            .unwrap()
     );
-    assert_eq!(store.report("1", &delay.id(None)).await.unwrap(), Some((delay, None)));
+    assert_eq!(store.report(&MailId::new("1"), &delay.id(None)).await.unwrap(), Some((delay, None)));
     for number in 0..25 {
         assert_eq!(
-            store.add_report("1", &DeliveryReport::AutoReply, Some(&[number])).await.unwrap(),
+            store.add_report(&MailId::new("1"), &DeliveryReport::AutoReply, Some(&[number])).await.unwrap(),
             number < 20
         );
     }
     let id = DeliveryReport::AutoReply.id(Some(&[3]));
-    assert_eq!(store.report("1", &id).await.unwrap(), Some((DeliveryReport::AutoReply, Some(vec![3]))));
+    assert_eq!(
+        store.report(&MailId::new("1"), &id).await.unwrap(),
+        Some((DeliveryReport::AutoReply, Some(vec![3])))
+    );
     // A notification for each report, and no webhook to call.
     assert_eq!(gateways.lease_due(fairpost::now()).await.len(), 21);
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fairpost::Span;
 
 use crate::config::Config;
+use crate::model::Exchange;
 use crate::model::custody::Periods;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::purge::Occasion;
@@ -32,7 +33,10 @@ async fn openings_of_earlier_versions_stay() {
         let periods = Periods { opening_days: Some(7), ..Periods::UNLIMITED };
         for exchange in store.files().list("openings").await.unwrap() {
             store
-                .purge(&exchange, Occasion::Retention { periods, now: month_later, keeps_reference: false })
+                .purge(
+                    &Exchange::new(&exchange),
+                    Occasion::Retention { periods, now: month_later, keeps_reference: false },
+                )
                 .await
                 .unwrap();
         }

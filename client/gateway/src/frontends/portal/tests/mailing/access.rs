@@ -2,7 +2,7 @@ use super::super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, a
 use super::{id, prepare, resume, run_watcher, send, start};
 use crate::frontends::portal::private_routes;
 use crate::model::mailing::RowState;
-use crate::model::{AddressOrDomain, Stage, Task};
+use crate::model::{AddressOrDomain, MailAction, Stage};
 
 fn routes(path: &str) -> Vec<String> {
     let routes =
@@ -42,19 +42,19 @@ async fn a_manager_handles_all_rows_but_hers() {
     for route in routes(&path) {
         let pages = [manager.get(&route).await, manager.post(&route, &[]).await];
         assert!(pages.iter().any(|page| page.status == 200), "{route}");
-        for secret in ["Flat 1", "Flat 2", "Flat 3", "Rent 2", &mails[0].exchange[..16]] {
+        for secret in ["Flat 1", "Flat 2", "Flat 3", "Rent 2", &mails[0].exchange.as_str()[..16]] {
             assert!(pages.iter().all(|page| !page.text.contains(secret)), "{route}: {secret}");
         }
     }
     for (mail, is_handled) in [(&mails[0], false), (&mails[2], true)] {
         let mail = || mail.id.clone();
-        for task in [Task::Withdraw { mail: mail() }, Task::Remind { mail: mail(), number: 5 }] {
+        for task in [MailAction::Withdraw.on(&mail()), MailAction::Remind { number: 5 }.on(&mail())] {
             assert_eq!(store.is_queued(&task).await, is_handled, "{task:?}");
         }
     }
-    let started = store.mailing(id(&path)).await.unwrap().unwrap().started_at.millis();
+    let started = store.mailing(&id(&path)).await.unwrap().unwrap().started_at.millis();
     manager.post(&format!("{path}/resume?seen={started}"), &[]).await;
-    let rows = store.mailing_progress(id(&path)).await.unwrap();
+    let rows = store.mailing_progress(&id(&path)).await.unwrap();
     assert!(rows[2].state == RowState::Waiting && rows[4].state.is_unsent());
     prepare(&anna, &[MANAGER, BEN], &[]).await.expect(200, "can open the other letters");
     assert!(!prepare(&manager, &[MANAGER, ANNA], &[]).await.text.contains("can open the other letters"));

@@ -10,7 +10,7 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::deliver;
 use crate::delivery::queue::{self, delays};
 use crate::model::mailing::{RowState, count};
-use crate::model::{Attempt, Mail, Stage, Task, TaskOutcome};
+use crate::model::{Attempt, Mail, MailAction, Stage, TaskOutcome};
 use crate::testing::postgres;
 use crate::testing::smtp::{SmtpEvent, accept_all, serve};
 
@@ -117,9 +117,9 @@ async fn a_withdrawal_ends_the_mailing() {
     portal.set_stage(&send(&portal.gateway, &path, 1..=2).await[0], Stage::Sent).await;
     anna.post(&format!("{path}/stop"), &[]).await.expect(200, "Send 3 letters");
     let store = portal.gateway.store.clone();
-    let started = store.mailing(id(&path)).await.unwrap().unwrap().started_at;
+    let started = store.mailing(&id(&path)).await.unwrap().unwrap().started_at;
     portal.log_in(MANAGER).await.post(&format!("{path}/withdraw"), &[("reason", "Mixed <up>")]).await;
-    assert!(!store.resume_mailing(id(&path), started, Vec::new()).await.unwrap());
+    assert!(!store.resume_mailing(&id(&path), started, Vec::new()).await.unwrap());
     let page = anna.post(&format!("{path}/stop"), &[]).await;
     page.expect_all(200, &["manager@example.org withdrew", "Reason: Mixed &lt;up&gt;"]);
     assert!(
@@ -130,7 +130,7 @@ async fn a_withdrawal_ends_the_mailing() {
     assert!(summary.starts_with("Mailing withdrawn") && summary.contains("Mixed <up>"), "{summary}");
     portal.start_queue();
     portal.await_mail(ANNA, "Mailing finished").await;
-    let rows = store.mailing_progress(id(&path)).await.unwrap();
+    let rows = store.mailing_progress(&id(&path)).await.unwrap();
     assert_eq!(count(&rows, |state| state == RowState::Sent(Stage::Withdrawn)), 2);
     assert!(portal.mailboxes.mails_to(BEN).is_empty());
 }
@@ -147,7 +147,7 @@ async fn a_held_letter_is_withdrawn_at_half_time() {
     for (age, is_withdrawn) in [(lifetime * 9 / 10, false), (lifetime * 11 / 10, true)] {
         let created = fairpost::Timestamp::from_millis(mail.created.millis() - age).unwrap();
         invite(&portal.gateway, &Mail { created, ..mail.clone() }).await.unwrap();
-        let withdrawal = Task::Withdraw { mail: mail.id.clone() };
+        let withdrawal = MailAction::Withdraw.on(&mail.id);
         assert_eq!(portal.gateway.store.is_queued(&withdrawal).await, is_withdrawn);
     }
     assert!(portal.mailboxes.all_mails().is_empty());
@@ -178,10 +178,10 @@ async fn an_overtaken_invitation_gets_its_notice() {
     anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
     portal.start_queue();
     portal.await_mail(ANNA, "Mailing finished").await;
-    while store.is_queued(&Task::NotifyWithdrawal { mail: mail.id.clone() }).await {
+    while store.is_queued(&MailAction::NotifyWithdrawal.on(&mail.id)).await {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    store.complete(&Task::Deliver { mail: mail.id }, &outcome).await.unwrap();
+    store.complete(&MailAction::Deliver.on(&mail.id), &outcome).await.unwrap();
     portal.await_mail(BEN, "Wrong sum").await;
 }
 
@@ -198,7 +198,7 @@ async fn closing_withdraws_stopped_letters_and_sends_none() {
         assert_eq!([closing.open_mails, closing.unsent_letters], [1, 1]);
         store.close_account_at("example.org", has_time.then(fairpost::now)).await.unwrap();
         for (mail, is_withdrawn) in mails.iter().zip([false, true]) {
-            assert_eq!(store.is_queued(&Task::Withdraw { mail: mail.id.clone() }).await, is_withdrawn);
+            assert_eq!(store.is_queued(&MailAction::Withdraw.on(&mail.id)).await, is_withdrawn);
         }
         *portal.cluster.without_epoch.lock().unwrap() = if is_rejected { 4 } else { 0 };
         assert_eq!(invite(&portal.gateway, &mails[1]).await.unwrap() == TaskOutcome::Done, !is_rejected);
@@ -225,7 +225,7 @@ async fn a_restore_holds_signed_letters() {
     // The invitation may have been sent, so the mail is not withdrawn even after half its lifetime.
     invite(&portal.gateway, &Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() }).await.unwrap();
     assert!(
-        portal.mailboxes.all_mails().is_empty() && !store.is_queued(&Task::Withdraw { mail: mail.id }).await
+        portal.mailboxes.all_mails().is_empty() && !store.is_queued(&MailAction::Withdraw.on(&mail.id)).await
     );
     assert!(run_watcher(&portal, &path, ANNA, 0).await.contains(BEN));
 
@@ -233,7 +233,7 @@ async fn a_restore_holds_signed_letters() {
     anna.get(&path).await.expect(200, "1 letter was not sent. Our data was restored");
     store.execute_sql("UPDATE tasks SET due = due + 86400000").await;
     resume(&anna, &path).await;
-    assert_eq!(store.mailing_progress(id(&path)).await.unwrap()[0].reported_obstacles, 0);
+    assert_eq!(store.mailing_progress(&id(&path)).await.unwrap()[0].reported_obstacles, 0);
     portal.start_queue();
     portal.await_mail(BEN, "/m/").await;
 }
@@ -248,7 +248,7 @@ async fn an_expired_hold_needs_no_paper() {
     for mail in &mails {
         portal.set_stage(mail, Stage::Expired).await;
     }
-    let rows = portal.gateway.store.mailing_progress(id(&path)).await.unwrap();
+    let rows = portal.gateway.store.mailing_progress(&id(&path)).await.unwrap();
     assert!(rows[0].awaits_paper_letter() && !rows[1].awaits_paper_letter() && !rows[1].state.is_resumable());
     anna.get(&path).await.expect(200, "no record of an invitation");
 }

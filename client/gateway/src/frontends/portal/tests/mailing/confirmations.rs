@@ -61,7 +61,7 @@ async fn continuing_asks_about_letters_that_another_mailing_has_sent() {
     let mails = send(&portal.gateway, &new, 1..=2).await;
     portal.set_stage(&mails[1], Stage::Accepted).await;
     let unsent_rows = async || {
-        let rows = portal.gateway.store.mailing_progress(id(&old)).await.unwrap();
+        let rows = portal.gateway.store.mailing_progress(&id(&old)).await.unwrap();
         rows.iter().filter(|row| RowState::is_unsent(row.state)).map(|row| row.number).collect::<Vec<_>>()
     };
 

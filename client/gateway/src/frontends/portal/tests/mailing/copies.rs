@@ -60,7 +60,7 @@ async fn each_mail_to_a_recipient_names_its_letter() {
     for (position, mail) in [(1, &mails[0]), (2, &mails[2])] {
         let invitation =
             portal.await_mail(BEN, &format!("Letter {position} of 2. Each is accepted separately.")).await;
-        assert!(invitation.subject().unwrap().ends_with(&mail.exchange[..16]));
+        assert!(invitation.subject().unwrap().ends_with(&mail.exchange.as_str()[..16]));
     }
     assert!(!portal.await_mail("ida@example.net", "/m/").await.body_text(0).unwrap().contains("separately"));
     portal.await_mail(ANNA, "Mailing sent").await;
@@ -74,7 +74,7 @@ async fn each_mail_to_a_recipient_names_its_letter() {
     for (_, stored) in portal.mailboxes.mails_to(BEN) {
         let mail = mail_parser::MessageParser::new().parse(&stored.mail[..]).unwrap();
         let number = mail.subject().unwrap().rsplit(' ').next().unwrap();
-        assert!(mails.iter().any(|one| one.exchange[..16] == *number), "{:?}", mail.subject());
+        assert!(mails.iter().any(|one| one.exchange.as_str()[..16] == *number), "{:?}", mail.subject());
         assert!(mail.body_text(0).unwrap().contains(&format!("Mail number: {number}")));
     }
 }

@@ -21,7 +21,7 @@ use mail_parser::MessageParser;
 use super::fixture::{Browser, MULTIPART, Page, PortalGateway, multipart};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::mailing::{send_row, summarize};
-use crate::model::{Mail, TaskOutcome};
+use crate::model::{Mail, MailingId, TaskOutcome};
 use crate::testing::stored_file;
 
 type Pairs<'p> = &'p [(&'p str, &'p str)];
@@ -66,8 +66,8 @@ async fn start(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Str
     page.path
 }
 
-fn id(path: &str) -> &str {
-    path.strip_prefix("/mailings/").unwrap()
+fn id(path: &str) -> MailingId {
+    MailingId::new(path.strip_prefix("/mailings/").unwrap())
 }
 
 async fn run_row(gateway: &Gateway, path: &str, number: u32) -> anyhow::Result<TaskOutcome> {
@@ -80,8 +80,8 @@ async fn run_rows(
     number: u32,
     max_rows: usize,
 ) -> anyhow::Result<TaskOutcome> {
-    let start = gateway.store.mailing(id(path)).await?.unwrap().started_at.millis();
-    Box::pin(send_row(gateway, id(path), start, number, max_rows)).await
+    let start = gateway.store.mailing(&id(path)).await?.unwrap().started_at.millis();
+    Box::pin(send_row(gateway, &id(path), start, number, max_rows)).await
 }
 
 /// Sends these rows as if the relay deferred each invitation, and returns all mails of the mailing in their order.
@@ -91,7 +91,7 @@ async fn send(gateway: &Gateway, path: &str, numbers: impl IntoIterator<Item = u
         gateway.store.execute_sql("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'").await;
     }
     let mut mails = Vec::new();
-    for row in gateway.store.mailing_progress(id(path)).await.unwrap() {
+    for row in gateway.store.mailing_progress(&id(path)).await.unwrap() {
         mails.extend(gateway.store.mail(&row.mail.unwrap_or_default()).await.unwrap());
     }
     mails
@@ -114,7 +114,7 @@ async fn run_watcher(portal: &PortalGateway, path: &str, to: &str, minutes: u64)
     let then = fairpost::now().plus(Span::from_seconds(minutes * 60));
     let before = portal.mailboxes.mails_to(to).len();
     if watcher > 0
-        && let TaskOutcome::Again(next) = summarize(&portal.gateway, id(path), watcher, then).await.unwrap()
+        && let TaskOutcome::Again(next) = summarize(&portal.gateway, &id(path), watcher, then).await.unwrap()
     {
         assert!(next <= then.plus(Span::from_seconds(15 * 60)));
     }

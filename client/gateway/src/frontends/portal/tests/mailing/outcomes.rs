@@ -21,7 +21,7 @@ async fn summaries_replace_the_notifications() {
     store.add_report(&mails[1].id, &DeliveryReport::Delayed("451 later".to_owned()), None).await.unwrap();
     store.add_report(&mails[1].id, &DeliveryReport::AutoReply, Some(b"Subject: Away\r\n\r\n")).await.unwrap();
     portal.await_mail(ANNA, "Automatic reply").await;
-    while store.mailing_progress(id(&path)).await.unwrap()[1].report_count == 0 {
+    while store.mailing_progress(&id(&path)).await.unwrap()[1].report_count == 0 {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
@@ -80,9 +80,9 @@ async fn a_summary_names_the_providers_withdrawal() {
     let mut portal = PortalGateway::new().await;
     let path = start(&portal.log_in(ANNA).await, &[BEN], &[]).await;
     let mail = send(&portal.gateway, &path, [1]).await.remove(0);
-    crate::delivery::support::withdraw(&portal.gateway.store, &mail.id).await.unwrap();
+    crate::delivery::support::withdraw(&portal.gateway.store, mail.id.as_str()).await.unwrap();
     portal.start_queue();
-    while portal.gateway.store.mailing_progress(super::id(&path)).await.unwrap()[0].obstacle_count() == 0 {
+    while portal.gateway.store.mailing_progress(&super::id(&path)).await.unwrap()[0].obstacle_count() == 0 {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     run_watcher(&portal, &path, ANNA, 45).await;

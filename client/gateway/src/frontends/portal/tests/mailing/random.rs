@@ -63,7 +63,7 @@ async fn check_exactly_once(mut portal: PortalGateway) {
     portal.await_mail(ANNA, "Mailing sent").await;
     worker.abort();
     let mails = portal.mails_of(ANNA).await;
-    let rows = second.store.mailing_progress(id(&path)).await.unwrap();
+    let rows = second.store.mailing_progress(&id(&path)).await.unwrap();
     assert_eq!(
         [mails.len(), count(&rows, RowState::is_open), portal.mailboxes.mails_to(BEN).len()],
         [ROWS as usize; 3]

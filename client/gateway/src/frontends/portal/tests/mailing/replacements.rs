@@ -2,7 +2,7 @@
 
 use super::super::fixture::{ANNA, BEN, Browser, MANAGER, PortalGateway, address};
 use super::{Pairs, resume, run_watcher, send, start};
-use crate::model::{Mail, Stage, Task};
+use crate::model::{Mail, MailAction, Stage};
 use crate::testing::{postgres, unpack_zip};
 
 const OLA: &str = "ola@example.net";
@@ -43,7 +43,7 @@ async fn check_replacement(portal: PortalGateway) {
     let (second, _) = send_again(&portal, &anna, &first, &[], None).await;
     portal.set_stage(&second, Stage::Withdrawn).await;
     let marked = portal.gateway.store.needing_attention(&[first.clone(), second.clone()]).await.unwrap();
-    assert_eq!(marked, [second.id.as_str()]);
+    assert_eq!(marked, std::slice::from_ref(&second.id));
     let (third, _) = send_again(&portal, &anna, &second, &[], None).await;
     portal.set_stage(&third, Stage::Accepted).await;
     assert!(!is_printed(&anna, &path).await);
@@ -169,7 +169,7 @@ async fn counts_buttons_and_summaries_follow_the_replacement() {
             200,
             &["1 reminder is", "<b>1</b> Awaiting", &format!("First sent to {BEN} (Undeliverable)")],
         );
-        assert!(store.has_task(&Task::Remind { mail: copy.id.clone(), number: 5 }).await.unwrap());
+        assert!(store.has_task(&MailAction::Remind { number: 5 }.on(&copy.id)).await.unwrap());
 
         portal.set_stage(&copy, Stage::Expired).await;
         assert!(run_watcher(&portal, &path, ANNA, 120).await.contains("Mailing finished"));
@@ -192,11 +192,11 @@ async fn a_withdrawal_reaches_a_replacement_and_its_open_original() {
     let (copy, _) = send_again(&portal, &anna, &first, &[], Some(true)).await;
     portal.set_stage(&copy, Stage::Sent).await;
     anna.post(&format!("{path}/remind"), &[]).await.expect(200, "1 reminder is");
-    assert!(!store.has_task(&Task::Remind { mail: first.id.clone(), number: 5 }).await.unwrap());
+    assert!(!store.has_task(&MailAction::Remind { number: 5 }.on(&first.id)).await.unwrap());
     anna.post(&format!("{path}/withdraw"), &[]).await;
     for mail in [&copy, &first] {
         assert!(!run_watcher(&portal, &path, ANNA, 0).await.contains("Mailing finished"));
-        assert!(store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await.unwrap());
+        assert!(store.has_task(&MailAction::Withdraw.on(&mail.id)).await.unwrap());
         portal.set_stage(mail, Stage::Withdrawn).await;
     }
     assert!(run_watcher(&portal, &path, ANNA, 0).await.contains("Mailing finished"));

@@ -5,7 +5,7 @@ use super::{attachments, id, resume, run_row, send, start};
 use crate::admin::backup;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup;
-use crate::model::{Stage, Task};
+use crate::model::{MailingAction, Stage};
 use crate::storage::encryption_at_rest::generate_key;
 use crate::storage::store::portal_drafts::draft_file_name;
 use crate::testing::{files_containing, postgres};
@@ -46,7 +46,7 @@ async fn check_deletion(portal: PortalGateway) {
             assert!(store.personal_data(&address(user)).await.unwrap().portal_records > 0);
             store.erase(&address(user)).await.unwrap();
             assert_eq!(store.personal_data(&address(user)).await.unwrap(), Default::default());
-            assert!(store.waiting_row(id(&path), 0).await.unwrap().is_none());
+            assert!(store.waiting_row(&id(&path), 0).await.unwrap().is_none());
             assert_eq!(stored_counts(&portal).await, if *user == CLERK { [1, 2, 0] } else { [0; 3] });
         }
     }
@@ -96,7 +96,7 @@ async fn a_failing_row_holds_up_no_other() {
     let store = &portal.gateway.store;
     let path = start(&anna, &[BEN; 5], &[]).await;
     send(&portal.gateway, &path, [1]).await;
-    let lost = draft_file_name(&store.waiting_row(id(&path), 2).await.unwrap().unwrap().content.files[0].id);
+    let lost = draft_file_name(&store.waiting_row(&id(&path), 2).await.unwrap().unwrap().content.files[0].id);
     store.files().remove(&lost).await.unwrap();
     let mut unreadable = Vec::new();
     store.find_unreadable_files(&mut unreadable).await.unwrap();
@@ -107,9 +107,9 @@ async fn a_failing_row_holds_up_no_other() {
     let [files, moved] = ["data/files", "away"].map(|name| portal.directory.join(name));
     std::fs::rename(&files, &moved).unwrap();
     assert!(run_row(&portal.gateway, &path, 3).await.is_err());
-    let start = store.mailing(id(&path)).await.unwrap().unwrap().started_at.millis();
-    assert!(store.is_queued(&Task::SendRow { mailing: id(&path).to_owned(), start, number: 4 }).await);
-    store.record_row_failure(id(&path), 4, fairpost::Timestamp::EPOCH).await.unwrap();
+    let start = store.mailing(&id(&path)).await.unwrap().unwrap().started_at.millis();
+    assert!(store.is_queued(&MailingAction::SendRow { start, number: 4 }.on(&id(&path))).await);
+    store.record_row_failure(&id(&path), 4, fairpost::Timestamp::EPOCH).await.unwrap();
     send(&portal.gateway, &path, [4]).await;
     std::fs::rename(&moved, &files).unwrap();
     assert_eq!(send(&portal.gateway, &path, 1..=5).await.len(), 3);
