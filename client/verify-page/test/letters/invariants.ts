@@ -134,7 +134,12 @@ export async function checkHostile(engine: Engine, html: string, { isWarnedOf = 
   const views = await readViews(engine, "recipient", sources.recipient, [PHONE_WIDTH, DESKTOP_WIDTH]);
   const [exhibit] = await readViews(engine, "exhibit", sources.exhibit, [DESKTOP_WIDTH]);
   if (!exhibit) return ["no exhibit"];
-  const faults = [...views, exhibit].flatMap(({ name, pageFaults }) => labelled(name, { page: pageFaults }));
+  const onPaper = await engine.asOnPaper?.(() =>
+    readViews(engine, "recipient on paper", sources.recipient, [PAPER_WIDTHS.recipient]),
+  );
+  const faults = [...views, exhibit, ...(onPaper ?? [])].flatMap(({ name, pageFaults }) =>
+    labelled(name, { page: pageFaults }),
+  );
   if (exhibit.isWarnedOf) return faults;
   if (isWarnedOf) faults.push("no warning");
   const printed = (await print(engine, sources.exhibit))?.match(/w\d+/g) ?? [];

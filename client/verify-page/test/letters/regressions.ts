@@ -35,7 +35,7 @@ export const HONEST_REGRESSIONS = [
   // On paper, a box within a line cannot break between its lines.
   `<div style=display:inline-block>${CLAUSES}</div><div>end</div>`,
   // A long statement gets dividers, which must take no cell.
-  "<div style='display:grid;grid-template-columns:repeat(3,1fr)'>" +
+  "<div data-group style='display:grid;grid-template-columns:repeat(3,1fr)'>" +
     Array.from({ length: 45 }, (_, index) => `<span>${"\u200b".repeat(900)}${index}.00</span>`).join("") +
     "</div>",
 ];

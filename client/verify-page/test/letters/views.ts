@@ -28,9 +28,9 @@ const page = (style: string, content: string): string =>
   `<!DOCTYPE html>${HEAD}<meta name=viewport content="width=device-width"><style>${style}${LETTER_STYLE}</style>` +
   `<main><h1>HEADING</h1>${content}<div class=choices><a class=button>BUTTON</a></div></main>`;
 
-/** In the font that letters get, so that the lines of both are equally long. */
+/** In the font that letters get, so that lines are equally long. A shadow would double a word in the PDF. */
 export const originalPage = (html: string): string =>
-  `<!DOCTYPE html>${HEAD}<style>html{font-family:Arial,"Liberation Sans"}</style>${html}`;
+  `<!DOCTYPE html>${HEAD}<style>html{font-family:Arial,"Liberation Sans"}*{text-shadow:none!important}</style>${html}`;
 /** `inBrowser` puts the letter into it. */
 export const EXHIBIT_PAGE = page(EXHIBIT_STYLE, "<div id=result></div>");
 /** The gateway's `tests::letters` checks that its page has this shape. */
