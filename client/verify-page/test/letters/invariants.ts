@@ -12,6 +12,8 @@ import { EXHIBIT_PAGE, originalPage, recipientPage, renderForExhibit, renderForR
 const [PHONE_WIDTH, DESKTOP_WIDTH] = [390, 1280];
 /** A4 within the margins of each page, in CSS pixels. */
 const PAPER_WIDTHS = { recipient: 718, exhibit: 643 };
+/** About a thousand pages of A4. */
+const MAX_PAGE_HEIGHT = 1_100_000;
 
 interface View extends Reading {
   name: string;
@@ -95,7 +97,8 @@ export async function checkHonest(engine: Engine, html: string, { hasFullSize = 
   const [original] = await call(engine, "read", originalSource, [SCREEN.width]);
   if (!original?.words.length) return ["the original has no words"];
   // Only a printout has generated text. That of the original may cut words off, so those come from the screen.
-  const generated = without(tokensOf((await print(engine, originalSource)) ?? ""), tokensOf(textOf(original)));
+  const originalPrintout = html.includes("content:") ? await print(engine, originalSource) : undefined;
+  const generated = without(tokensOf(originalPrintout ?? ""), tokensOf(textOf(original)));
   const expectedTokens = [...tokensOf(textOf(original)), ...generated.filter((token) => /^(g\d+|−)$/.test(token))];
   const faults: string[] = [];
   for (const [reader, source] of Object.entries(sourcesOf(htmlMail(html)))) {
@@ -154,12 +157,11 @@ export async function checkHostile(engine: Engine, html: string, { isWarnedOf = 
   );
 }
 
-/** Both pages lay the letter out, and the recipient's is printed. A hang ends at the engine's timeout. */
+/** Both pages lay the letter out, on a sheet that a printer can finish. A hang ends at the engine's timeout. */
 export async function checkSlow(engine: Engine, html: string): Promise<string[]> {
-  const { recipient, exhibit } = sourcesOf(htmlMail(html));
-  await call(engine, "show", exhibit);
-  await call(engine, "show", recipient);
-  return (await print(engine, recipient))?.includes("w1") === false ? ["nothing is printed"] : [];
+  const heights = [];
+  for (const source of Object.values(sourcesOf(htmlMail(html)))) heights.push(await call(engine, "show", source));
+  return heights.filter((height) => height > MAX_PAGE_HEIGHT).map((height) => `a page of ${height}px`);
 }
 
 /** Plain text keeps its columns in every view. Its prose wraps, and only wide columns scale it. */

@@ -8,7 +8,7 @@ const CLAUSES = Array.from({ length: 70 }, (_, index) => `<p style=font-size:23p
 const columns = (count: number): string =>
   Array.from({ length: count }, (_, index) => `<td>${index}44,000.00`).join("");
 
-/** Small cases share a letter, since each letter is printed three times. */
+/** Small cases share a letter, since printing takes most of the time. */
 export const HONEST_REGRESSIONS = [
   [
     "<p><span style='margin-right:5px'>12</span>40.00 <span style='padding-right:4px'>7</span>85.00",

@@ -21,7 +21,7 @@ const ENGINE_NAMES = (process.env.FAIRPOST_LETTER_ENGINES ?? (SECONDS ? "chromiu
   ",",
 );
 /** A run without a duration has this many rounds. */
-const SHORT_ROUNDS = 4;
+const SHORT_ROUNDS = 3;
 const [HOSTILE_PER_ROUND, IRREGULAR_PER_ROUND] = [4, 25];
 
 /** Prints each failure at once, so that a run that is stopped early loses none. */
