@@ -25,7 +25,7 @@ use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{AddressOrDomain, Exchange, Mail, MailObject, reference, spreadsheet_cell};
+use crate::model::{AddressOrDomain, Exchange, Mail, MailObject, Stage, reference, spreadsheet_cell};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::closed_accounts::Tenure;
 use crate::storage::store::millis;
@@ -326,15 +326,15 @@ async fn evidence_files(gateway: &Gateway, mail: &Mail, includes_content: bool) 
     )];
     files.push(("mail.json".into(), mail_json(gateway, mail, includes_content).await.map(Some)));
     if mail.stage.is_end() {
-        // `certificate.pdf` never discloses an unaccepted letter, and the one that does stands beside it.
+        // `certificate.pdf` has nothing of an unaccepted letter, not even its subject. The fuller one stands beside it.
         let full = if includes_content {
             evidence::certificate(gateway, mail, Reader::SenderExport).await
         } else {
             Ok(None)
         };
         let certificate = match full {
-            Ok(Some(full)) if full.discloses_letter => {
-                files.push((full.file_name(CERTIFICATE_FILE), Ok(Some(full.pdf))));
+            Ok(Some(full)) if mail.stage != Stage::Accepted => {
+                files.push((evidence::letter_file_name(mail, CERTIFICATE_FILE), Ok(Some(full.pdf))));
                 evidence::certificate_without_content(gateway, mail, Reader::SenderExport).await
             }
             Ok(None) => evidence::certificate_without_content(gateway, mail, Reader::SenderExport).await,

@@ -12,6 +12,7 @@ use crate::delivery::evidence::{self, inbound};
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{Item, MailFile, MailRows, Reader};
 use crate::model::{Exchange, LetterHashes, Mail};
+use crate::storage::store;
 use crate::storage::store::mail_files::MailFiles;
 use crate::storage::store::purge::Occasion;
 
@@ -70,14 +71,22 @@ async fn issue_lasting_certificate(gateway: &Gateway, mail: &Mail, files: &MailF
 pub(crate) async fn save_letter_hashes(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<()> {
     let store = &gateway.store;
     let files = store.mail_files(exchange, Reader::RecipientExport).await?;
-    let delivery = store.delivery_by_exchange(exchange).await?.filter(|delivery| delivery.token.is_some());
-    let Some(delivery) = delivery.filter(|_| files.custody().received.is_some()) else { return Ok(()) };
+    if !files.may_read(MailRows::ReceivedEntry) {
+        return Ok(());
+    }
     let Some(sealed) = files.read_intact(MailFile::Sealed).await? else { return Ok(()) };
-    let mut letter = match accepted_letter::open(gateway, &delivery, sealed).await {
+    let decrypt = async {
+        let delivery = store.delivery_by_exchange(exchange).await.map_err(anyhow::Error::from)?;
+        accepted_letter::open(gateway, &delivery.ok_or(DecryptMailError::FileLost)?, sealed).await
+    };
+    let mut letter = match Box::pin(decrypt).await {
         Ok(letter) => letter,
-        // The recipient could not read such a letter either.
-        Err(DecryptMailError::FileLost | DecryptMailError::Fraud) => return Ok(()),
-        Err(DecryptMailError::Other(error)) => return Err(error),
+        Err(DecryptMailError::Other(error)) if error.chain().any(is_storage_failure) => return Err(error),
+        // The recipient can't read such a letter either, and it must not stay for ever.
+        Err(error) => {
+            tracing::warn!(%exchange, "a letter is deleted without its hashes, because it can't be decrypted: {error:#}");
+            return Ok(());
+        }
     };
     let hash = move || {
         let (mut attachments, mut hasher) = (FileList::read(&mut letter)?, IoWrapper(Sha256::new()));
@@ -87,4 +96,10 @@ pub(crate) async fn save_letter_hashes(gateway: &Gateway, exchange: &Exchange) -
         anyhow::Ok(LetterHashes { letter_sha256: hasher.0.finalize().into(), attachments })
     };
     Ok(store.set_letter_hashes(exchange, &tokio::task::spawn_blocking(hash).await??).await?)
+}
+
+/// Whether the database or the disk has failed, so that a later attempt may succeed.
+fn is_storage_failure(error: &(dyn std::error::Error + 'static)) -> bool {
+    error.downcast_ref::<std::io::Error>().is_some_and(|error| error.raw_os_error().is_some())
+        || error.downcast_ref::<store::Error>().is_some_and(|error| !matches!(error, store::Error::Decode(_)))
 }

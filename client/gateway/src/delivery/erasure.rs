@@ -89,15 +89,19 @@ pub(crate) async fn complete(gateway: &Gateway, exchange: &Exchange) -> anyhow::
         Occasion::Erasure { keeps_reference: gateway.config.retention_in_force(Setting::KeepReferences) > 0 };
     // A hold can have been placed since the erasure was recorded.
     let deletes_copies = !occasion.spares(&store.database().custody(exchange).await?, MailRows::Copies);
-    if let Some(mail) = sent_mail.as_ref().filter(|_| deletes_copies) {
-        store.discard_copies_of(exchange).await?;
-        // This comes first, since it compares files with the mail's own opening.
-        Box::pin(orphans::erase_copies_of(gateway, mail)).await?;
-    }
+    // The search comes first, since it compares files with the mail's own opening. Its failure must not save that.
+    let search_result = match sent_mail.as_ref().filter(|_| deletes_copies) {
+        Some(mail) => Box::pin(orphans::erase_copies_of(gateway, mail)).await,
+        None => Ok(()),
+    };
     store.purge(exchange, occasion).await?;
     if let Some(mail) = sent_mail {
-        store.redact_responses(domain(&mail.sender)).await?;
-        return Box::pin(evidence::reissue(gateway, &Mail { is_archived: true, ..mail })).await;
+        if deletes_copies {
+            store.discard_copies_of(exchange).await?;
+            store.redact_responses(domain(&mail.sender)).await?;
+        }
+        Box::pin(evidence::reissue(gateway, &Mail { is_archived: true, ..mail })).await?;
+        return search_result;
     }
     if let Some(mail) = store.received(exchange).await? {
         let files = store.mail_files(exchange, Reader::Gateway).await?;

@@ -21,7 +21,7 @@ const SEARCH_INTERVAL: Span = days(1);
 
 pub(crate) async fn remove_old(gateway: &Gateway, periods: Periods, now: Timestamp) -> anyhow::Result<()> {
     let store = &gateway.store;
-    // After a restore, the provider needs time to place the lost holds again.
+    // After a restore, the provider needs time to save the files of lost mails.
     if !store.database().recently_lost_periods().await?.is_empty()
         || !store.pass_rate_limit(SEARCH_LIMIT, RateLimit::OncePer(SEARCH_INTERVAL), now).await?
     {

@@ -132,7 +132,7 @@ impl Store {
     }
 
     /// Takes the content of erased mails out of the responses that are stored for a domain's keys. A response about a
-    /// mail whose sender has been removed is deleted.
+    /// mail whose sender has been removed is cleared, and its key stays used.
     pub(crate) async fn redact_responses(&self, domain: &str) -> anyhow::Result<()> {
         // A name begins with its key's owner and a space.
         let query = "SELECT name, answer FROM api_requests WHERE name > $1 AND answer IS NOT NULL \
@@ -156,8 +156,9 @@ impl Store {
         let ids = response.mail_ids();
         let mails = self.mails_by_id(&Vec::from_iter(&ids)).await?;
         if ids.iter().any(|id| mails.iter().all(|mail| mail.id != *id)) {
-            let delete = sqlx::query("DELETE FROM api_requests WHERE name = $1").bind(request_key);
-            self.database.execute(delete).await?;
+            // Without its digest the key stays used, so a retry is refused instead of sending the letter again.
+            let clear = sqlx::query("UPDATE api_requests SET answer = NULL, request = '' WHERE name = $1");
+            self.database.execute(clear.bind(request_key)).await?;
         } else if mails.iter().any(|mail| mail.is_archived) {
             mails.iter().filter(|mail| mail.is_archived).try_for_each(|mail| response.replace_mail(mail))?;
             self.store_response(request_key, &response).await?;

@@ -6,10 +6,13 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::firms::{ANNA, BEA, Firms, SUBJECT, pdf_text};
+use crate::admin::export;
 use crate::delivery::support;
+use crate::model::AddressOrDomain;
 use crate::model::Exchange;
 use crate::model::retention::{Setting, days};
-use crate::testing::address;
+use crate::storage::store::paginated_queries::MailFilter;
+use crate::testing::{address, files_containing, stored_file};
 
 impl Firms {
     /// A mail with an attachment and one from another provider, both accepted. Returns each with its letter's hash.
@@ -131,6 +134,9 @@ async fn no_stored_response_outlives_an_erasure_or_a_removal() {
             false => firms.erase(&Exchange::new(&exchange)).await.unwrap(),
         }
         assert!(!has_content().await);
+        let retry = firms.api.request(Method::POST, "/v1/mails", &headers, body.to_string()).await;
+        assert_eq!(retry.status, if removes_sender { 422 } else { 201 });
+        assert_eq!(store.database().newest_mails(None, 9).await.unwrap().len(), usize::from(!removes_sender));
     }
 }
 
@@ -144,4 +150,33 @@ async fn the_warning_of_a_shorter_period_counts_no_held_mail() {
     assert_eq!(count().await, 2);
     store.hold(&sent.exchange).await.unwrap();
     assert_eq!(count().await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_letter_that_no_key_decrypts_is_still_erased() {
+    let firms = Firms::new().await;
+    let (sent, _) = firms.accepted_mails().await;
+    firms.api.gateway.store.execute_sql("UPDATE deliveries SET identity = x'00'").await;
+    firms.erase(&sent.exchange).await.unwrap();
+    assert_eq!(firms.stored_files(&sent.exchange).await, ["evidence", "proofs"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exports_plain_certificate_never_describes_an_unaccepted_letter() {
+    let firms = Firms::new().await;
+    let declined = firms.send().await;
+    firms.answer(&declined.exchange, "decline").await;
+    firms.run_tasks().await;
+    firms.clean_up_after(200).await;
+    let (directory, sender) = (tempfile::tempdir().unwrap(), AddressOrDomain::Address(address(ANNA)));
+    let (gateway, all) = (&firms.api.gateway, MailFilter::default());
+    Box::pin(export::export(gateway, &sender, &all, true, directory.path())).await.unwrap();
+    let without_content = stored_file(gateway, &declined.evidence_file()).await.unwrap();
+    let [plain] = &files_containing(directory.path(), &without_content)[..] else {
+        panic!("one such certificate")
+    };
+    assert!(
+        plain.ends_with("certificate.pdf")
+            && plain.with_file_name("discloses-letter_certificate.pdf").exists()
+    );
 }

@@ -9,9 +9,9 @@ INSERT INTO erasures (exchange, erased)
         COALESCE((SELECT MIN(happened) FROM timeline WHERE exchange = deliveries.exchange AND step = 'erased'), 0)
     FROM deliveries WHERE lower(recipient) = 'erased@erased.invalid' AND created = 0;
 DELETE FROM deliveries WHERE exchange IN (SELECT exchange FROM erasures);
--- The stored API responses may still have the content of these mails.
+-- Stored API responses and failed submissions may still have the content of these mails.
 INSERT INTO tasks (name, due, tries)
-    SELECT 'erase:' || exchange, {now}, 0 FROM erasures WHERE erased >= (SELECT MIN(created) FROM api_requests)
+    SELECT 'erase:' || exchange, {now}, 0 FROM erasures WHERE exchange IN (SELECT exchange FROM mails)
     ON CONFLICT DO NOTHING;
 
 -- A restore by 0.8.0 raised no counter, and left only the time at which it recorded the lost period.

@@ -17,7 +17,6 @@ const ROWS_OF_SCHEMA_22: &str = "
         ('real', 'open', 'anna@example.org', 'erased@erased.invalid', NULL, 'one', 'en', 1, 5, 9);
     INSERT INTO timeline VALUES ('erased', 'erased', 700, ''), ('bounced', 'link_disabled', 1, ''),
         ('bounced', 'outage', 1, 'for 0.5.0');
-    INSERT INTO api_requests (name, request, created, lease) VALUES ('example.org key', '', 600, 0);
     INSERT INTO event_feed VALUES (1, 11), (2, 22);
     INSERT INTO pickup_codes (link, code, made, counted_from, sent, wrong, closed_until) VALUES
         ('links:ben', {blob}, 0, 0, 0, 0, 5000), ('confirm-to:second:ben', {blob}, 0, 1000, 2, 0, 0),
@@ -33,7 +32,9 @@ const ROWS_OF_SCHEMA_22: &str = "
         VALUES ('1', '1', 'anna@example.org', 'example.org', 'ben@example.net', '', '', 'en', 'one', 'bounced', 1, 5, 9,
             'sent', '550 unknown', 400),
         ('2', '2', 'anna@example.org', 'example.org', 'ben@example.net', '', '', 'en', 'one', 'open', 1, 5, 9,
-            'sent', '', 0);
+            'sent', '', 0),
+        ('3', '3', 'anna@example.org', 'example.org', 'ben@example.net', '', '', 'en', 'one', 'erased', 1, 5, 9,
+            'refused', '', 0);
     INSERT INTO mailing_rows (mailing, number, recipient, content, state, mail, held)
         VALUES ('mailing', 0, 'ben@example.net', {blob}, 'sent', '2', 1);";
 
@@ -73,7 +74,7 @@ async fn check_migration(address: &str) {
     );
     assert!(
         store.is_queued(&ExchangeAction::Erase.on(&Exchange::new("erased"))).await,
-        "its stored response is redacted"
+        "the erasure is repeated for its copies"
     );
     assert_eq!(store.timeline_names(&Exchange::new("bounced")).await, ["link_disabled"]);
 
