@@ -15,7 +15,8 @@ fn picture(size: usize) -> Vec<u8> {
 async fn many_long_texts_are_cut() {
     let text = part("text/html", &format!("<p>{}</p>\r\n", "word ".repeat(100)).repeat(1200));
     let opened = PickupGateway::new().await.view(multipart("mixed", &vec![text; 6])).await;
-    assert!((1 << 20..3 << 20).contains(&opened.page.len()));
+    // The page has a text three times: on the sheet, in its ruler, and without tags.
+    assert!((3 << 20..8 << 20).contains(&opened.page.len()));
     assert_eq!(opened.omissions(), [page_text("cut")]);
 }
 
@@ -40,7 +41,7 @@ async fn enclosed_content_does_not_crowd_out_the_letter() {
         let delivery = pickup.deliver(multipart("mixed", &parts)).await;
         let page =
             pickup.accept(&delivery).await.get(&format!("/m/{}/mail", delivery.link.expose_secret())).await;
-        assert!(page.text().contains("The lease ends.<img src=\"data:image/gif"), "{:.80}", parts[0]);
+        assert!(page.text().contains("ends.</x-t><img src=\"data:image/gif"), "{:.80}", parts[0]);
         assert!(page.text().contains(page_text("cut")));
     }
 }

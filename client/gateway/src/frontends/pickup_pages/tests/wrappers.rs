@@ -60,7 +60,7 @@ async fn tnef_has_html_pictures_and_long_names() {
         (0x6_9005, properties(&[(0x3712_001e, b"logo\0"), (0x3701_0102, GIF)])),
     ]);
     let opened = PickupGateway::new().await.view(base64_part(TNEF, &container)).await;
-    opened.assert_text(&["<s>800</s>", "900 €", "<img src=\"data:image/gif"]);
+    opened.assert_text(&["<s><x-t x-figure>800</x-t></s>", "900 €", "<img src=\"data:image/gif"]);
     assert_eq!(opened.file("Kündigung März.pdf"), PDF);
     assert!(opened.omissions().is_empty());
 }
@@ -71,7 +71,7 @@ async fn an_rtf_body_is_shown_and_listed() {
     let stored = length_prefixed(&[&length_prefixed(rtf)[..4], b"MELA\0\0\0\0", rtf].concat());
     let container = tnef(&[(0x6_9003, properties(&[(0x1009_0102, &stored)]))]);
     let opened = PickupGateway::new().await.view(base64_part(TNEF, &container)).await;
-    opened.assert_text(&["The rent is <s>800</s> 900."]);
+    opened.assert_text(&["The rent is ", "<s><x-t x-figure>800</x-t></s>", " 900."]);
     assert_eq!((opened.omissions(), opened.file("Other version.rtf")), (vec![page_text("styles")], &rtf[..]));
 }
 
@@ -83,7 +83,7 @@ async fn streamed_smime_and_signed_files_are_opened() {
         &[part("text/html", "<b>signed</b>"), base64_part("application/pdf; name=a.pdf", PDF)],
     );
     let opened = pickup.view(base64_part(SMIME, &cms(2, inner.as_bytes()))).await;
-    opened.assert_text(&["<b>signed</b>"]);
+    opened.assert_text(&["<b><x-t>signed</x-t></b>"]);
     assert_eq!(opened.file("a.pdf"), PDF);
     let opened = pickup.view(base64_part("application/octet-stream; name=lease.pdf.p7m", &cms(2, PDF))).await;
     assert_eq!((opened.names(), opened.file("lease.pdf")), (vec!["lease.pdf.p7m", "lease.pdf"], PDF));
