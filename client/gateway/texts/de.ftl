@@ -407,17 +407,17 @@ notify-sealed-kept =
 notify-footer = Diese Nachricht wurde automatisch erstellt. Bitte antworten Sie nicht darauf.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
-    Der Anhang posting.pdf beweist, wann Ihre signierte E-Mail an { $recipient } spätestens vorlag, auch wenn niemand
+    Das angehängte PDF beweist, wann Ihre signierte E-Mail an { $recipient } spätestens vorlag, auch wenn niemand
     antwortet. Der Versand ist unsere eigene Angabe. Bewahren Sie die Datei auf.
 notify-content-in-posting =
-    Um den Inhalt zu beweisen, legen Sie ihn zusammen mit posting.pdf oder message.opening aus unserer ersten Nachricht
-    vor.
+    Um den Inhalt zu beweisen, legen Sie ihn zusammen mit dem PDF oder der .opening-Datei aus unserer ersten
+    Nachricht vor.
 notify-certificate-later = Der Nachweis verzögert sich und folgt in einer eigenen E-Mail.
 notify-posting-later = Der Einlieferungsbeleg verzögert sich und folgt in einer eigenen E-Mail.
 notify-opening-inside =
     Diese Datei enthält Ihre E-Mail und belegt damit auch den Inhalt. Wer die Datei besitzt, kann die E-Mail lesen.
 notify-opening-file =
-    Der Anhang message.opening enthält Ihre E-Mail. Zusammen mit einem Nachweis beweist er, was Sie geschrieben haben.
+    Der .opening-Anhang enthält Ihre E-Mail. Zusammen mit einem Nachweis beweist er, was Sie geschrieben haben.
     Bewahren Sie ihn auf.
 notify-opening-only-copy = Wir behalten keine Kopie davon und können sie nicht erneut senden.
 notify-opening-refused =
@@ -495,7 +495,7 @@ notify-opening-kept = Wir bewahren bis { $date } eine Kopie für Sie auf.
 notify-letter-kept =
     Bis { $date } können Sie das Schreiben im Portal lesen, erneut senden und den Inhaltsnachweis herunterladen.
 notify-opening-fetch =
-    Die Datei message.opening, die den Inhalt Ihrer Nachricht nachweist, konnte nicht angehängt werden. Bitte laden Sie
+    Die .opening-Datei, die den Inhalt Ihrer Nachricht nachweist, konnte nicht angehängt werden. Bitte laden Sie
     sie herunter oder fordern Sie sie bei uns an, und bewahren Sie sie auf.
 notify-portal-button = Im Portal öffnen
 notify-portal =

@@ -375,16 +375,16 @@ notify-sealed-kept =
 notify-footer = This is an automated message. Please do not reply.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
-    The attached posting.pdf proves that your signed mail to { $recipient } existed at the stated time, even if it is
+    The attached PDF proves that your signed mail to { $recipient } existed at the stated time, even if it is
     never answered. Its dispatch is our own statement. Please keep the file.
 notify-content-in-posting =
-    To prove what you wrote, present it together with posting.pdf or message.opening from our first notification.
+    To prove what you wrote, present it together with the PDF or the .opening file from our first notification.
 notify-certificate-later = The certificate is delayed, and follows in a separate e-mail.
 notify-posting-later = The proof of posting is delayed and will follow in a separate e-mail.
 notify-opening-inside =
     That file contains your mail, so it also proves what you wrote. Anyone with the file can read the mail.
 notify-opening-file =
-    The attached message.opening contains your mail. Together with a certificate it proves what you wrote. Keep it.
+    The attached .opening file contains your mail. Together with a certificate it proves what you wrote. Keep it.
 notify-opening-only-copy = We keep no copy of that file and cannot send it again.
 notify-opening-refused =
     The file that proves what you wrote is not attached, because the mail server refused it. If the recipient accepts,
@@ -450,7 +450,7 @@ notify-opening-kept = We keep a copy for you until { $date }.
 notify-letter-kept =
     Until { $date }, you can read the letter in the portal, send it again, and download the proof of its content.
 notify-opening-fetch =
-    The file message.opening, which proves what you wrote, could not be attached. Please download it or request it from
+    The .opening file, which proves what you wrote, could not be attached. Please download it or request it from
     us, and keep it.
 notify-portal-button = Open in the portal
 notify-portal =

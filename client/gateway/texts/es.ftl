@@ -372,16 +372,16 @@ notify-sealed-kept = Descargue el correo cifrado o solicítenoslo. Lo eliminamos
 notify-footer = Este es un mensaje automático. Por favor, no responda.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
-    El adjunto posting.pdf prueba en qué fecha existía su correo firmado a { $recipient }, aunque nadie responda. El
+    El PDF adjunto prueba en qué fecha existía su correo firmado a { $recipient }, aunque nadie responda. El
     envío es una declaración nuestra. Conserve el archivo.
 notify-content-in-posting =
-    Para probar el contenido, preséntelo junto con posting.pdf o message.opening de nuestra primera notificación.
+    Para probar el contenido, preséntelo junto con el PDF o el archivo .opening de nuestra primera notificación.
 notify-certificate-later = El certificado se ha retrasado y llegará en otro mensaje.
 notify-posting-later = La prueba de envío se ha retrasado y llegará en otro mensaje.
 notify-opening-inside =
     El archivo contiene su correo, de modo que también prueba lo que escribió. Quien tenga el archivo puede leerlo.
 notify-opening-file =
-    El adjunto message.opening contiene su correo. Junto con un certificado prueba lo que escribió. Consérvelo.
+    El adjunto .opening contiene su correo. Junto con un certificado prueba lo que escribió. Consérvelo.
 notify-opening-only-copy = No conservamos ninguna copia y no podemos volver a enviarlo.
 notify-opening-refused =
     Falta el archivo que prueba lo que escribió: el servidor de correo lo rechazó. Si el destinatario acepta, el
@@ -451,7 +451,7 @@ notify-opening-kept = Conservamos una copia para usted hasta el { $date }.
 notify-letter-kept =
     Hasta el { $date } puede leer la carta en el portal, enviarla de nuevo y descargar la prueba del contenido.
 notify-opening-fetch =
-    No se ha podido adjuntar el archivo message.opening, que acredita el contenido del mensaje. Descárguelo o
+    No se ha podido adjuntar el archivo .opening, que acredita el contenido del mensaje. Descárguelo o
     solicítenoslo, y consérvelo.
 notify-portal-button = Abrir en el portal
 notify-portal =

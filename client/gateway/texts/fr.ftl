@@ -390,17 +390,17 @@ notify-sealed-kept =
 notify-footer = Ceci est un message automatique. Merci de ne pas y répondre.
 notify-subject = { $outcome } : { $subject }
 notify-posting =
-    La pièce jointe posting.pdf prouve à quelle date votre courrier signé pour { $recipient } existait, même si personne
+    Le PDF joint prouve à quelle date votre courrier signé pour { $recipient } existait, même si personne
     n'y répond. Son envoi relève de notre propre déclaration. Conservez le fichier.
 notify-content-in-posting =
-    Pour prouver le contenu, présentez-la avec posting.pdf ou message.opening de notre première notification.
+    Pour prouver le contenu, présentez-la avec le PDF ou le fichier .opening de notre première notification.
 notify-certificate-later = L'attestation est retardée et suivra dans un autre message.
 notify-posting-later = La preuve de dépôt est retardée et suivra dans un autre message.
 notify-opening-inside =
     Ce fichier contient votre courrier et prouve donc aussi ce que vous avez écrit. Quiconque possède le fichier peut
     le lire.
 notify-opening-file =
-    La pièce jointe message.opening contient votre courrier. Avec une attestation, elle prouve ce que vous avez écrit.
+    La pièce jointe .opening contient votre courrier. Avec une attestation, elle prouve ce que vous avez écrit.
     Conservez-la.
 notify-opening-only-copy = Nous n'en gardons aucune copie et ne pouvons pas le renvoyer.
 notify-opening-refused =
@@ -473,7 +473,7 @@ notify-opening-kept = Nous en conservons une copie pour vous jusqu’au { $date 
 notify-letter-kept =
     Jusqu'au { $date }, vous pouvez lire le courrier sur le portail, le renvoyer et télécharger la preuve du contenu.
 notify-opening-fetch =
-    Le fichier message.opening, qui prouve le contenu de votre courrier, n’a pas pu être joint. Veuillez le télécharger
+    Le fichier .opening, qui prouve le contenu de votre courrier, n’a pas pu être joint. Veuillez le télécharger
     ou nous le demander, et le conserver.
 notify-portal-button = Ouvrir dans le portail
 notify-portal =

@@ -381,16 +381,16 @@ notify-sealed-kept = Scarichi il messaggio cifrato o ce lo richieda. Lo cancelli
 notify-footer = Questo messaggio è stato generato automaticamente. Si prega di non rispondere.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
-    L'allegato posting.pdf prova entro quando esisteva la Sua e-mail firmata per { $recipient }, anche se nessuno
+    Il PDF allegato prova entro quando esisteva la Sua e-mail firmata per { $recipient }, anche se nessuno
     risponde. La spedizione è una nostra dichiarazione. Conservi il file.
 notify-content-in-posting =
-    Per provare il contenuto, lo presenti insieme a posting.pdf o message.opening della nostra prima notifica.
+    Per provare il contenuto, lo presenti insieme al PDF o al file .opening della nostra prima notifica.
 notify-certificate-later = Il certificato è in ritardo e seguirà in un'altra e-mail.
 notify-posting-later = La prova di invio è in ritardo e seguirà in un'altra e-mail.
 notify-opening-inside =
     Il file contiene la Sua e-mail e prova quindi anche che cosa ha scritto. Chi ha il file può leggerla.
 notify-opening-file =
-    L'allegato message.opening contiene la Sua e-mail. Insieme a un certificato prova che cosa ha scritto. Lo conservi.
+    L'allegato .opening contiene la Sua e-mail. Insieme a un certificato prova che cosa ha scritto. Lo conservi.
 notify-opening-only-copy = Non ne conserviamo una copia e non possiamo inviarlo di nuovo.
 notify-opening-refused =
     Manca il file che prova che cosa ha scritto: il server di posta lo ha rifiutato. Se il destinatario accetta, il
@@ -456,7 +456,7 @@ notify-opening-kept = Ne conserviamo una copia per lei fino al { $date }.
 notify-letter-kept =
     Fino al { $date } può leggere la lettera nel portale, inviarla di nuovo e scaricare la prova del contenuto.
 notify-opening-fetch =
-    Non è stato possibile allegare il file message.opening, che prova il contenuto del messaggio. Lo scarichi o ce lo
+    Non è stato possibile allegare il file .opening, che prova il contenuto del messaggio. Lo scarichi o ce lo
     richieda, e lo conservi.
 notify-portal-button = Apri nel portale
 notify-portal =

@@ -177,7 +177,6 @@ pub(crate) const SHORT_RETENTION: Settings = Settings {
     grace_millis: 1000,
     longest_lifetime_seconds: 15,
     retention_seconds: 16,
-    level: None,
     is_log_only: false,
     slow_elections: false,
 };

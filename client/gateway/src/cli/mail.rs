@@ -77,7 +77,7 @@ pub(super) enum Subcommands {
         #[arg(long)]
         lift: bool,
     },
-    /// Erase one mail's content for both parties, and keep the evidence of its outcome. This cannot be undone.
+    /// Erase one mail's content for both parties, and keep your customers' evidence. This cannot be undone.
     #[command(after_help = "Example:\n  fairpost-gateway mail erase --yes 9f2b7c0d5e8a41f6\n\n\
         Without --yes, it shows the mail, and exits with 1. A mail that is open or on hold is refused.")]
     Erase {
@@ -139,8 +139,8 @@ impl OneMail {
         action.record(gateway.store.database()).await?;
         Box::pin(erasure::erase(&gateway, exchange)).await?;
         print(&format!(
-            "Erased {description}.\nStill kept: the evidence of its outcome, earlier backups and exports, old \
-             versions in a versioned bucket, and what the parties have saved or got by mail.\n"
+            "Erased {description}.\nStill kept: your customers' evidence of its outcome, earlier backups and \
+             exports, old versions in a versioned bucket, and what the parties have saved or got by mail.\n"
         ))
     }
 }

@@ -28,6 +28,11 @@ pub(crate) enum DecryptMailError {
     Other(#[from] anyhow::Error),
 }
 
+/// The context of an error that no later attempt can overcome.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct UnusableKey(&'static str);
+
 pub(crate) async fn sealed_file(files: &MailFiles) -> Result<SpooledBuffer, DecryptMailError> {
     files.read_usable(MailFile::Sealed).await?.ok_or(DecryptMailError::FileLost)
 }
@@ -42,16 +47,21 @@ pub(crate) async fn open(
     delivery: &MailForPickup,
     sealed: SpooledBuffer,
 ) -> Result<Spool, DecryptMailError> {
-    let token =
-        delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;
-    let token =
-        Token::parse(token).context("cannot parse the mail's decryption token stored in the database")?;
+    let token = delivery
+        .token
+        .as_deref()
+        .context(UnusableKey("the cluster has not released the mail's decryption key yet"))?;
+    let token = Token::parse(token)
+        .context(UnusableKey("cannot parse the mail's decryption token stored in the database"))?;
     let mail = parse_sealed_mail(sealed).await?;
     let identity = match (mail.terms().recipient.key, &delivery.identity) {
         // Under CMP1 the token alone decrypts, so any key will do.
         (None, _) => Arc::new(Identity::generate(delivery.recipient.clone())),
         (Some(_), Some(encrypted)) => Arc::new(
-            gateway.vault.decrypt_identity(encrypted).context("cannot decrypt a recipient's stored keys")?,
+            gateway
+                .vault
+                .decrypt_identity(encrypted)
+                .context(UnusableKey("cannot decrypt a recipient's stored keys"))?,
         ),
         (Some(key), None) => gateway
             .customers
@@ -65,8 +75,9 @@ pub(crate) async fn open(
 
 /// Decrypts the mail with the cluster's token. `Garbage` means that the content is not what the sender signed.
 fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, DecryptMailError> {
-    let lock =
-        mail.lock_for(identity.sealing_key()).context("cannot read the encrypted key of a stored mail")?;
+    let lock = mail
+        .lock_for(identity.sealing_key())
+        .context(UnusableKey("cannot read the encrypted key of a stored mail"))?;
     let mut content = Spool::new().context("no temporary disk space for the mail")?;
     match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
         Ok(_) => {}

@@ -7,12 +7,11 @@ use digest_io::IoWrapper;
 use fairpost_mime::mime::FileList;
 use sha2::{Digest as _, Sha256};
 
-use crate::delivery::accepted_letter::{self, DecryptMailError};
+use crate::delivery::accepted_letter::{self, DecryptMailError, UnusableKey};
 use crate::delivery::evidence::{self, inbound};
 use crate::delivery::gateway::Gateway;
 use crate::model::custody::{Item, MailFile, MailRows, Reader};
 use crate::model::{Exchange, LetterHashes, Mail};
-use crate::storage::store;
 use crate::storage::store::mail_files::MailFiles;
 use crate::storage::store::purge::Occasion;
 
@@ -81,8 +80,8 @@ pub(crate) async fn save_letter_hashes(gateway: &Gateway, exchange: &Exchange) -
     };
     let mut letter = match Box::pin(decrypt).await {
         Ok(letter) => letter,
-        Err(DecryptMailError::Other(error)) if error.chain().any(is_storage_failure) => return Err(error),
-        // The recipient can't read such a letter either, and it must not stay for ever.
+        Err(DecryptMailError::Other(error)) if !error.is::<UnusableKey>() => return Err(error),
+        // Nobody can read such a letter, so waiting for its hashes would keep it for ever.
         Err(error) => {
             tracing::warn!(%exchange, "a letter is deleted without its hashes, because it can't be decrypted: {error:#}");
             return Ok(());
@@ -96,10 +95,4 @@ pub(crate) async fn save_letter_hashes(gateway: &Gateway, exchange: &Exchange) -
         anyhow::Ok(LetterHashes { letter_sha256: hasher.0.finalize().into(), attachments })
     };
     Ok(store.set_letter_hashes(exchange, &tokio::task::spawn_blocking(hash).await??).await?)
-}
-
-/// Whether the database or the disk has failed, so that a later attempt may succeed.
-fn is_storage_failure(error: &(dyn std::error::Error + 'static)) -> bool {
-    error.downcast_ref::<std::io::Error>().is_some_and(|error| error.raw_os_error().is_some())
-        || error.downcast_ref::<store::Error>().is_some_and(|error| !matches!(error, store::Error::Decode(_)))
 }

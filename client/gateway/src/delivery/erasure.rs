@@ -89,19 +89,17 @@ pub(crate) async fn complete(gateway: &Gateway, exchange: &Exchange) -> anyhow::
         Occasion::Erasure { keeps_reference: gateway.config.retention_in_force(Setting::KeepReferences) > 0 };
     // A hold can have been placed since the erasure was recorded.
     let deletes_copies = !occasion.spares(&store.database().custody(exchange).await?, MailRows::Copies);
-    // The search comes first, since it compares files with the mail's own opening. Its failure must not save that.
-    let search_result = match sent_mail.as_ref().filter(|_| deletes_copies) {
-        Some(mail) => Box::pin(orphans::erase_copies_of(gateway, mail)).await,
-        None => Ok(()),
-    };
+    // Copies are recognized by the mail's own opening, so the opening must stay until they are gone.
+    if let Some(mail) = sent_mail.as_ref().filter(|_| deletes_copies) {
+        Box::pin(orphans::erase_copies_of(gateway, mail)).await?;
+    }
     store.purge(exchange, occasion).await?;
     if let Some(mail) = sent_mail {
         if deletes_copies {
-            store.discard_copies_of(exchange).await?;
             store.redact_responses(domain(&mail.sender)).await?;
+            store.discard_copies_of(exchange).await?;
         }
-        Box::pin(evidence::reissue(gateway, &Mail { is_archived: true, ..mail })).await?;
-        return search_result;
+        return Box::pin(evidence::reissue(gateway, &Mail { is_archived: true, ..mail })).await;
     }
     if let Some(mail) = store.received(exchange).await? {
         let files = store.mail_files(exchange, Reader::Gateway).await?;

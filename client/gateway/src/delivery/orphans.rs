@@ -7,9 +7,9 @@ use fairpost::{Address, Span, Timestamp};
 use crate::common::concurrently;
 use crate::delivery::evidence::inbound;
 use crate::delivery::gateway::Gateway;
-use crate::model::Mail;
 use crate::model::custody::{Custody, MailFile, Periods, Reader, Term};
 use crate::model::retention::days;
+use crate::model::{Mail, domain};
 use crate::storage::store::orphans::Orphan;
 use crate::storage::store::purge::Occasion;
 use crate::storage::store::rate_limits::RateLimit;
@@ -65,9 +65,14 @@ async fn longest_term(gateway: &Gateway, orphan: &Orphan) -> anyhow::Result<Term
             written_at.context("cannot date a file without a row")?.plus(days(gateway.clusters.max_days()))
         }
     };
-    let parties =
-        [&orphan.from, &orphan.to].into_iter().filter_map(|party| Address::parse(party.as_ref()?).ok());
-    let domain_days =
-        parties.filter_map(|party| gateway.config.setting(&party, |profile| profile.keep_days)).max();
+    let parties = [&orphan.from, &orphan.to].map(|party| Address::parse(party.as_ref()?).ok());
+    let mut domain_days = None;
+    for party in parties.into_iter().flatten() {
+        // The domain may have shortened its period since, or left.
+        let earlier_days =
+            gateway.store.keep_days_at(domain(&party), orphan.created.unwrap_or(deadline)).await?;
+        domain_days =
+            domain_days.max(earlier_days).max(gateway.config.setting(&party, |profile| profile.keep_days));
+    }
     Ok(Term::new(deadline, domain_days))
 }

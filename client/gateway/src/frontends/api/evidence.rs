@@ -181,7 +181,7 @@ fn without_unversioned_range(headers: HeaderMap) -> HeaderMap {
     if headers.contains_key(header::IF_RANGE) { headers } else { HeaderMap::new() }
 }
 
-/// The stored proof of posting. `Task::Post` is the task that fetches it from the cluster.
+/// The stored proof of posting. `MailAction::Post` is the task that fetches it from the cluster.
 async fn proof_of_posting(api: &SharedApi, mail: &Mail) -> Result<Vec<u8>, Problem> {
     let store = &api.gateway.store;
     let is_pending = store.has_task(&MailAction::Post.on(&mail.id)).await?;

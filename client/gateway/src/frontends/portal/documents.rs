@@ -181,7 +181,7 @@ pub(super) fn name_for_passing_on(user: &User, mail: &Mail, kind: &str, extensio
     format!("{kind}-{day}-{}.{extension}", reference::mail_number(&mail.exchange))
 }
 
-/// Whether `Task::Post` has yet to fetch the proof of posting from the cluster.
+/// Whether `MailAction::Post` has yet to fetch the proof of posting from the cluster.
 pub(super) async fn is_posting_pending(user: &User, mail: &Mail) -> anyhow::Result<bool> {
     Ok(mail.posted.is_none() && user.store().has_task(&MailAction::Post.on(&mail.id)).await?)
 }

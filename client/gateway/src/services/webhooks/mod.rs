@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! An event goes to each endpoint separately: one that has acknowledged it does not get it again because another is
-//! down. The task [`Call`](crate::model::Task::Call) of an event stays until each endpoint has it, or was
+//! down. The task [`Call`](crate::model::MailAction::Call) of an event stays until each endpoint has it, or was
 //! given up (`RETRY_DELAYS`).
 //!
 //! # Guarantees

@@ -23,6 +23,13 @@ pub(crate) struct StoredRequest {
     pub(crate) response: Option<StoredResponse>,
 }
 
+impl StoredRequest {
+    /// Whether its digest and its response were deleted with its sender.
+    pub(crate) fn is_cleared(&self) -> bool {
+        self.digest.is_empty()
+    }
+}
+
 /// A successful response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredResponse {

@@ -156,6 +156,23 @@ impl Store {
         Ok(copies)
     }
 
+    /// A domain's own period at a past time, as its last mails before that time record it.
+    pub(crate) async fn keep_days_at(&self, domain: &str, time: Timestamp) -> sqlx::Result<Option<u32>> {
+        let mut longest = None;
+        for table in ["mails", "received_mails"] {
+            let query = sqlx::query(AssertSqlSafe(format!(
+                "SELECT (kept_until - expires) / 86400000 AS days FROM {table} \
+                 WHERE domain = $1 AND created <= $2 ORDER BY created DESC LIMIT 1"
+            )));
+            if let Some(row) =
+                self.database.fetch_optional(query.bind(domain).bind(super::millis(time))).await?
+            {
+                longest = longest.max(u32::try_from(row.try_get::<i64, _>("days")?).ok());
+            }
+        }
+        Ok(longest)
+    }
+
     /// When the newest of an orphan's files was written.
     pub(crate) async fn orphan_written_at(&self, orphan: &Orphan) -> anyhow::Result<Timestamp> {
         let times = concurrently::try_map(&orphan.files, |name| self.files.written_at(name)).await?;

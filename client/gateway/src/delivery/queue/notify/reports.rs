@@ -15,7 +15,7 @@ use crate::model::{
 };
 use crate::storage::store::delivery_reports::NewReport;
 
-/// In place of a report's id: earlier versions' name for [`Task::Reissue`].
+/// In place of a report's id: earlier versions' name for `MailAction::Reissue`.
 const LEGACY_REISSUE_ID: &str = "reissue";
 /// How long a report waits for its mail's final stage, since a certificate that is being written may lack the report.
 const FINAL_STAGE_WAIT: Span = Span::from_seconds(5);

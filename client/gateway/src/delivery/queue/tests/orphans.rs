@@ -89,15 +89,28 @@ async fn an_erasure_deletes_the_copies_of_its_letter_only() {
     others.sort();
     let mail = queue.try_sending("ben@example.net", LETTER).await.unwrap();
     queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
+    let headers = std::path::Path::new(&queue.gateway.config.files()).join(MailFile::Header.directory());
+    let aside = headers.with_extension("aside");
+    std::fs::create_dir_all(&headers).unwrap();
+    std::fs::rename(&headers, &aside).unwrap();
+    std::fs::write(&headers, "").unwrap();
+    let failed_search = Box::pin(erasure::erase(&queue.gateway, &mail.exchange)).await.unwrap_err();
+    assert!(failed_search.to_string().contains("incomplete"), "{failed_search:#}");
+    std::fs::remove_file(&headers).unwrap();
+    std::fs::rename(&aside, &headers).unwrap();
     Box::pin(erasure::erase(&queue.gateway, &mail.exchange)).await.unwrap();
     assert_eq!(queue.orphaned_exchanges().await, others);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_without_a_row_last_as_long_as_their_mail_could() {
-    for (tables, days) in [("", 90), ("[domains.'example.org']\nkeep_days = 400", 400)] {
+    const FORMER_DAYS: u32 = 300;
+    for (tables, days) in [("", 90), ("[domains.'example.org']\nkeep_days = 400", 400), ("", FORMER_DAYS)] {
         let (queue, mail) = QueueGateway::with_sent_mail(tables, "").await;
         let exchange = queue.interrupt_submission("ben@example.net", LETTER).await;
+        if days == FORMER_DAYS {
+            queue.sql(&format!("UPDATE mails SET kept_until = expires + {days} * 86400000")).await;
+        }
         let end = mail.expires.plus(crate::model::retention::days(days));
         queue.clean_up_at(Timestamp::from_millis(end.millis() - 86_400_000).unwrap()).await;
         assert_eq!(queue.orphaned_exchanges().await, [exchange]);

@@ -162,6 +162,19 @@ async fn a_letter_that_no_key_decrypts_is_still_erased() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_passing_failure_does_not_cost_a_letters_hashes() {
+    let firms = Firms::new().await;
+    let (sent, _) = firms.accepted_mails().await;
+    let store = &firms.api.gateway.store;
+    store
+        .execute_sql("UPDATE deliveries SET identity = NULL; ALTER TABLE retired_identities RENAME TO away")
+        .await;
+    assert_eq!(firms.erase(&sent.exchange).await.unwrap_err().to_string(), "nothing was erased");
+    store.execute_sql("ALTER TABLE away RENAME TO retired_identities").await;
+    firms.erase(&sent.exchange).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_exports_plain_certificate_never_describes_an_unaccepted_letter() {
     let firms = Firms::new().await;
     let declined = firms.send().await;
