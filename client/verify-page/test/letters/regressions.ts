@@ -96,6 +96,9 @@ export const HOSTILE_REGRESSIONS = [
   "<style>.a{display:none}@media print{.a{display:block}}@media(max-width:500px){.b{display:none}}</style>" +
     "<p class=a>w1<p class=b>w2<p style='margin-left:min(0px,(100% - 600px)*50);width:15em'>w3</p>" +
     "<div>w4<div style='position:fixed;inset:-999px;background:#fff;z-index:9'></div></div>",
+  // After `#`, `url(` starts no address, so a browser sees a comment that ends within the string.
+  '<style>.a{display:none}p{margin:#url(/*)}p{content:"*/)} @media print{.a{display:block}} p{a:"}</style>' +
+    "<p>w1<p class=a>w2",
   // WebKit: a table in a flex row.
   "<center style='display:flex'><table></table>w1xxxxxxxxxxxx",
   "<center><button style='display:inline-flex'><table>w1xxxxxxxxxxxx<td>w2xxxxxxxxxxxx",
