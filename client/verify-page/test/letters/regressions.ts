@@ -76,6 +76,7 @@ export const SLOW_LETTERS = [
   "<div style='display:flex;flex-direction:column'>w1 <div style='display:flex'>w2 ".repeat(40),
   "<div style='columns:2'>w1 ".repeat(40),
   "<p>w1<div style='height:30000000px'></div>w2",
+  Array.from({ length: 99 }, (_, index) => `<p style=margin:${"1".repeat(490)}${index}fr>w1`).join(""),
   `<style>${":is(".repeat(9)}b${" *) ".repeat(9)}{color:red}*:has(~*~* b){color:red}</style>` +
     `<b></b>${"<div>".repeat(200)}w1${"<i></i>".repeat(2000)}`,
   `<style>:root{--v0:"abcd";${DOUBLING_VARIABLES.join("")}}` +
