@@ -69,6 +69,8 @@ export const HIDING_LETTERS = [
 ];
 
 const DOUBLING_VARIABLES = Array.from({ length: 30 }, (_, at) => `--v${at + 1}:var(--v${at}) var(--v${at});`);
+/** Each change of direction costs time. */
+const MIXED_TEXT = "a\u0628".repeat(130);
 
 /** A browser, or the filter, would take minutes for each without a limit. */
 export const SLOW_LETTERS = [
@@ -81,6 +83,10 @@ export const SLOW_LETTERS = [
     `<b></b>${"<div>".repeat(200)}w1${"<i></i>".repeat(2000)}`,
   `<style>:root{--v0:"abcd";${DOUBLING_VARIABLES.join("")}}` +
     `i::before{content:var(--v16)}i::after{content:"${"a\u0628".repeat(150)}"}</style>w1${"<i></i>".repeat(2000)}`,
+  `<style>b{counter-reset:a}i::before{content:counters(a,"${MIXED_TEXT}")}</style>${"<b>".repeat(200)}w1<i></i><i></i>`,
+  `<style>i::before{content:"${MIXED_TEXT}"}</style>w1${"<i></i>".repeat(700)}`,
+  `<style>i::before,i::after{content:"\u0628a\u0628"}</style>w1${"<i></i>".repeat(14_000)}`,
+  `<style>b{content:"${MIXED_TEXT}"}i,i::before{content:inherit}</style><b>w1${"<i></i>".repeat(2000)}`,
 ];
 
 const DROPPED_FLOAT =

@@ -2,17 +2,12 @@
 
 use super::rules::RULES;
 
-/// What a function such as `attr()` or `counters()` is taken to add to generated text, in bytes.
-const BYTES_PER_FUNCTION: usize = 100;
-
 /// What is written for a declaration, and what it means for the letter.
 #[derive(Clone, Default)]
 pub(super) struct Declaration {
     /// Each written declaration ends with a semicolon.
     pub(super) css: String,
     pub(super) flow: Flow,
-    /// How much text it generates for each element.
-    pub(super) generated_bytes: u64,
     /// How many of the sender's variables it refers to.
     pub(super) references: usize,
 }
@@ -48,15 +43,11 @@ pub(super) fn filter(source: &str) -> Declaration {
         let colors =
             tokens.map(|token| if token == "none" { "transparent" } else { token }).filter_map(settle);
         written.extend(colors.map(|color| RULES.background.replace('$', &color)));
-    } else if let Some((css, settled)) = apply_rule(&property, value) {
+    } else if let Some(css) = apply_rule(&property, value) {
         let text = format!("{property}:{value}");
         if !RULES.patterns.flowing.is_match(&text) {
             declaration.flow =
                 if RULES.patterns.flowing_alone.is_match(&text) { Flow::Alone } else { Flow::Never };
-        }
-        if property == "content" {
-            declaration.generated_bytes =
-                (settled.len() + BYTES_PER_FUNCTION * settled.matches('(').count()) as u64;
         }
         written.push(css);
     }
@@ -75,13 +66,13 @@ pub(super) fn filter(source: &str) -> Declaration {
     declaration
 }
 
-/// What the first matching rule writes, and the settled value.
-fn apply_rule(property: &str, value: &str) -> Option<(String, String)> {
+/// What the first matching rule writes.
+fn apply_rule(property: &str, value: &str) -> Option<String> {
     let settled = settle(value)?;
     let text = format!("{property}:{settled}");
     let (rule, [group]) = RULES.styles.iter().find_map(|rule| Some((rule, rule.pattern.groups(&text)?)))?;
     let css = rule.write.replace('#', group).replace('@', property).replace('$', &settled);
-    (!css.is_empty()).then_some((css, settled))
+    (!css.is_empty()).then_some(css)
 }
 
 /// The value with fixed units. `None` if it has a function, unit or prefix that browsers may not share, or if a

@@ -11,6 +11,7 @@
 mod blocks;
 mod declarations;
 mod dom;
+mod generated;
 mod media;
 mod outline;
 mod rules;

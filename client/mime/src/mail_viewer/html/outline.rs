@@ -10,6 +10,8 @@ pub(super) struct Outline {
     shapes: HashMap<usize, Shape>,
     /// For each tag, `.class` and `#id`, and for `*`.
     pub(super) targets: HashMap<String, Target>,
+    /// The size of the longest value of each `data-` attribute.
+    pub(super) data_bytes: HashMap<String, u64>,
     pub(super) depth: u64,
     /// The most children that an element has.
     pub(super) breadth: u64,
@@ -65,6 +67,10 @@ impl Outline {
             }
             outline.breadth = outline.breadth.max(shape.children);
             outline.add_names(element, shape.may_be_column);
+            for attribute in element.attributes.iter().filter(|one| one.name.local.starts_with("data-")) {
+                let longest = outline.data_bytes.entry(attribute.name.local.to_string()).or_default();
+                *longest = (*longest).max(attribute.value.len() as u64);
+            }
         }
         outline.depth = outline.shape(0).levels as u64;
         outline.has_split_table =

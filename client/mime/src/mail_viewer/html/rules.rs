@@ -146,6 +146,7 @@ pub(crate) struct Patterns {
     pub(super) relative_length: Pattern,
     pub(super) selector_pseudo: Pattern,
     pub(super) selector_token: Pattern,
+    pub(super) sign: Pattern,
     pub(super) value_token: Pattern,
     pub(super) wide_attribute: Pattern,
     pub(super) word: Pattern,

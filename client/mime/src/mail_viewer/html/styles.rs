@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use super::declarations::{self, Declaration, Flow};
+use super::generated::GeneratedText;
 use super::outline::{Outline, Target};
 use super::rules::RULES;
 use super::{media, selectors};
@@ -40,7 +41,7 @@ pub(crate) struct StyleFilter {
     written_bytes: u64,
     /// A browser may try each selector on each element.
     selector_matches: u64,
-    generated_bytes: u64,
+    generated: GeneratedText,
     /// By how much variables that refer to others can lengthen a value.
     variable_bytes: usize,
     has_dropped_variable: bool,
@@ -58,14 +59,20 @@ struct Scope {
 }
 
 impl StyleFilter {
+    pub(super) fn start_part(&mut self, outline: &Outline) {
+        (self.needs_sheet, self.is_positioned) = (outline.has_split_table, false);
+        self.generated.start_part(outline);
+    }
+
     pub(super) fn has_exceeded_limit(&self) -> bool {
         self.is_exhausted() || self.has_dropped_variable
     }
 
     fn is_exhausted(&self) -> bool {
+        let repeats = 1 + self.variable_bytes.checked_div(RULES.limits.value_bytes).unwrap_or_default();
         self.written_bytes >= RULES.limits.style_bytes
             || self.selector_matches >= RULES.limits.selector_matches
-            || self.generated_bytes >= RULES.limits.generated_bytes
+            || self.generated.bytes(repeats as u64) >= RULES.limits.generated_bytes
     }
 
     pub(super) fn attribute(&mut self, statements: &[Statement], may_be_column: bool) -> String {
@@ -100,7 +107,9 @@ impl StyleFilter {
                 scope.filter(|_| declaration_count < RULES.limits.declarations_per_block)
             {
                 declaration_count += 1;
-                out.push_str(&self.declaration(&text, scope.target));
+                let css = self.declaration(&text, scope.target);
+                self.generated.show(&css, scope.target.count, outline);
+                out.push_str(&css);
             }
             if end == '}' && depth > 0 {
                 break;
@@ -162,9 +171,8 @@ impl StyleFilter {
             declaration.flow == Flow::Never || declaration.flow == Flow::Alone && target.may_be_column;
         self.is_positioned |= declaration.css.starts_with("position:var(");
         self.written_bytes += declaration.css.len() as u64;
-        self.generated_bytes += declaration.generated_bytes * target.count;
         self.selector_matches += declaration.references as u64 * MATCHES_PER_REFERENCE * target.count;
-        declaration.css
+        if self.is_exhausted() { String::new() } else { declaration.css }
     }
 
     fn filter_new(&mut self, source: &str) -> Declaration {
@@ -178,6 +186,7 @@ impl StyleFilter {
                 (declaration, self.has_dropped_variable) = (Declaration::default(), true);
             }
         }
+        self.generated.define(&declaration.css);
         self.cache.insert(source.to_owned(), declaration.clone());
         declaration
     }

@@ -219,7 +219,8 @@ fn styles_that_would_hang_a_browser_are_dropped_and_reported() {
     for (cheap, costly, trace) in [
         ("p~p{top:0}".to_owned(), "p:has(~*~b){top:0}".to_owned(), "top:"),
         ("p:is(body *){top:0}".to_owned(), format!("p{{{}top:0", "*~*{".repeat(3)), "top:"),
-        (generating(100), generating(400), "content:"),
+        (generating(20), generating(40), "content:"),
+        ("p,p,p::after{content:'−'}".to_owned(), "p,p,p::after{content:'بaب'}".to_owned(), "content:"),
         (doubling(2), doubling(3), "--m--v3:"),
     ] {
         let letter = |css: &str| sanitize(&format!("<style>{css}</style>{}", "<p>x".repeat(1000)));
@@ -227,6 +228,13 @@ fn styles_that_would_hang_a_browser_are_dropped_and_reported() {
         let (output, omissions) = letter(&costly);
         assert!(omissions == [OmittedContent::Styles] && !output.contains(trace), "{costly}");
     }
+}
+
+#[test]
+fn a_long_statement_keeps_its_signs() {
+    let css = r"i::before{content:'−'}i::after{content:' €'}p::after{content:'\2212'}";
+    let (output, omissions) = sanitize(&format!("<style>{css}</style>{}", "<p><i>1</i>".repeat(7000)));
+    assert_eq!((sheet(&output).matches("{content:").count(), omissions), (3, vec![]));
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub(super) fn write(
     resources: &mut ImageAndLinkResolver<'_>,
 ) -> Option<String> {
     let outline = Outline::of(dom);
-    (styles.needs_sheet, styles.is_positioned) = (outline.has_split_table, false);
+    styles.start_part(&outline);
     let base = dom.find_elements(0, "base").find_map(|(_, base)| base.attribute("href"));
     let mut walker = Walker {
         dom,

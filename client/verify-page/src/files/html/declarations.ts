@@ -4,22 +4,17 @@ import { utf8 } from "../../bytes.ts";
 import { BACKGROUND, LIMITS, PATTERNS, SCREEN, STYLE_RULES } from "./rules.ts";
 import { asciiLowercase, trimAscii } from "./text.ts";
 
-/** What a function such as `attr()` or `counters()` is taken to add to generated text, in bytes. */
-const BYTES_PER_FUNCTION = 100;
-
 /** What is written for a declaration, and what it means for the letter. */
 export interface Declaration {
   /** Each written declaration ends with a semicolon. */
   css: string;
   /** Where it lets its letter take the screen's width. `alone` is on an element that has no words beside it. */
   flow: "anywhere" | "alone" | "never";
-  /** How much text it generates for each element. */
-  generatedBytes: number;
   /** How many of the sender's variables it refers to. */
   references: number;
 }
 
-export const DROPPED: Declaration = { css: "", flow: "anywhere", generatedBytes: 0, references: 0 };
+export const DROPPED: Declaration = { css: "", flow: "anywhere", references: 0 };
 
 export const isLongerThan = (text: string, bytes: number): boolean =>
   text.length > bytes || (3 * text.length > bytes && utf8(text).length > bytes);
@@ -50,11 +45,9 @@ export function filterDeclaration(source: string): Declaration {
     const colors = tokens.flatMap((token) => settle(token === "none" ? "transparent" : token) ?? []);
     written.push(...colors.map((color) => withValue(BACKGROUND, color)));
   } else if (applied) {
-    const [text, { css, settled }] = [`${property}:${value}`, applied];
+    const text = `${property}:${value}`;
     if (!PATTERNS.flowing.test(text)) declaration.flow = PATTERNS.flowingAlone.test(text) ? "alone" : "never";
-    if (property === "content")
-      declaration.generatedBytes = utf8(settled).length + BYTES_PER_FUNCTION * occurrences(settled, "(");
-    written.push(css);
+    written.push(applied);
   }
   if (property === "font" || property === "font-family") {
     const family = value.search(PATTERNS.monospace) >= 0 ? "var(--fp-mono)" : "var(--fp-sans)";
@@ -65,15 +58,15 @@ export function filterDeclaration(source: string): Declaration {
   return declaration;
 }
 
-/** What the first matching rule writes, and the settled value. */
-function applyRule(property: string, value: string): { css: string; settled: string } | undefined {
+/** What the first matching rule writes. */
+function applyRule(property: string, value: string): string | undefined {
   const settled = settle(value);
   if (settled === undefined) return undefined;
   for (const { pattern, write } of STYLE_RULES) {
     const match = pattern.exec(`${property}:${settled}`);
     if (!match) continue;
     const css = withValue(write.replace("#", match[1] ?? "").replace("@", property), settled);
-    return css === "" ? undefined : { css, settled };
+    return css === "" ? undefined : css;
   }
   return undefined;
 }

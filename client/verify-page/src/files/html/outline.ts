@@ -1,5 +1,6 @@
 // What the filter must know of a document's shape before it writes an element or a style sheet.
 
+import { utf8 } from "../../bytes.ts";
 import { attribute, type Element, type ParentNode } from "./parser.ts";
 import { ELEMENTS } from "./rules.ts";
 import { hasWord } from "./text.ts";
@@ -28,6 +29,8 @@ export interface Target {
 export class Outline {
   /** For each tag, `.class` and `#id`, and for `*`. */
   readonly targets = new Map<string, Target>();
+  /** The size of the longest value of each `data-` attribute. */
+  readonly dataBytes = new Map<string, number>();
   readonly depth: number;
   /** The most children that an element has. */
   readonly breadth: number = 0;
@@ -53,6 +56,8 @@ export class Outline {
       }
       this.breadth = Math.max(this.breadth, shape.children);
       this.addNames(element, shape.mayBeColumn);
+      for (const { name, value } of element.attrs.filter((one) => one.name.startsWith("data-")))
+        this.dataBytes.set(name, Math.max(this.dataBytes.get(name) ?? 0, utf8(value).length));
     }
     this.hasSplitTable = [...tables.values()].some(({ count, hasSingleRow }) => count > 1 && hasSingleRow);
   }

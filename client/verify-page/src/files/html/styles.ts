@@ -2,6 +2,7 @@
 
 import { utf8 } from "../../bytes.ts";
 import { type Declaration, DROPPED, filterDeclaration } from "./declarations.ts";
+import { GeneratedText } from "./generated.ts";
 import { mediaHolds } from "./media.ts";
 import type { Outline, Target } from "./outline.ts";
 import { LIMITS, PATTERNS } from "./rules.ts";
@@ -44,12 +45,13 @@ export class StyleFilter {
   private writtenBytes = 0;
   /** A browser may try each selector on each element. */
   private selectorMatches = 0;
-  private generatedBytes = 0;
+  private readonly generated = new GeneratedText();
   /** By how much variables that refer to others can lengthen a value. */
   private variableBytes = 0;
 
-  startPart({ hasSplitTable }: Outline): void {
-    [this.needsSheet, this.isPositioned] = [hasSplitTable, false];
+  startPart(outline: Outline): void {
+    [this.needsSheet, this.isPositioned] = [outline.hasSplitTable, false];
+    this.generated.startPart(outline);
   }
 
   attribute(statements: Statement[], mayBeColumn: boolean): string {
@@ -70,7 +72,7 @@ export class StyleFilter {
     return (
       this.writtenBytes >= LIMITS.styleBytes ||
       this.selectorMatches >= LIMITS.selectorMatches ||
-      this.generatedBytes >= LIMITS.generatedBytes
+      this.generated.bytes(1 + Math.floor(this.variableBytes / LIMITS.valueBytes)) >= LIMITS.generatedBytes
     );
   }
 
@@ -86,7 +88,9 @@ export class StyleFilter {
       } else if (PATTERNS.layer.test(text)) {
         out += `${text};`;
       } else if (scope && declarationCount++ < LIMITS.declarationsPerBlock) {
-        out += this.declaration(text, scope.target);
+        const css = this.declaration(text, scope.target);
+        this.generated.show(css, scope.target.count, outline);
+        out += css;
       }
       if (end === "}" && depth > 0) break;
     }
@@ -121,13 +125,12 @@ export class StyleFilter {
 
   private declaration(source: string, target: Target): string {
     if (source === "" || this.isExhausted()) return "";
-    const { css, flow, generatedBytes, references } = this.cache.get(source) ?? this.filterNew(source);
+    const { css, flow, references } = this.cache.get(source) ?? this.filterNew(source);
     this.needsSheet ||= flow === "never" || (flow === "alone" && target.mayBeColumn);
     this.isPositioned ||= css.startsWith("position:var(");
     this.writtenBytes += utf8(css).length;
-    this.generatedBytes += generatedBytes * target.count;
     this.selectorMatches += references * MATCHES_PER_REFERENCE * target.count;
-    return css;
+    return this.isExhausted() ? "" : css;
   }
 
   private filterNew(source: string): Declaration {
@@ -138,6 +141,7 @@ export class StyleFilter {
       if (expanded <= LIMITS.variableBytes) this.variableBytes = expanded - LIMITS.valueBytes;
       else declaration = DROPPED;
     }
+    this.generated.define(declaration.css);
     this.cache.set(source, declaration);
     return declaration;
   }
