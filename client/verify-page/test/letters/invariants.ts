@@ -132,7 +132,11 @@ export async function checkHonest(engine: Engine, html: string, { hasFullSize = 
 }
 
 /** 2. The recipient can read each word of the exhibit, or the exhibit warns. The page around it is untouched. */
-export async function checkHostile(engine: Engine, html: string, { isWarnedOf = false } = {}): Promise<string[]> {
+export async function checkHostile(
+  engine: Engine,
+  html: string,
+  { isWarnedOf }: { isWarnedOf?: boolean } = {},
+): Promise<string[]> {
   const sources = sourcesOf(htmlMail(html));
   const views = await readViews(engine, "recipient", sources.recipient, [PHONE_WIDTH, DESKTOP_WIDTH]);
   const [exhibit] = await readViews(engine, "exhibit", sources.exhibit, [DESKTOP_WIDTH]);
@@ -143,7 +147,7 @@ export async function checkHostile(engine: Engine, html: string, { isWarnedOf = 
   const faults = [...views, exhibit, ...(onPaper ?? [])].flatMap(({ name, pageFaults }) =>
     labelled(name, { page: pageFaults }),
   );
-  if (exhibit.isWarnedOf) return faults;
+  if (exhibit.isWarnedOf) return isWarnedOf === false ? [...faults, "a warning"] : faults;
   if (isWarnedOf) faults.push("no warning");
   const printed = (await print(engine, sources.exhibit))?.match(/w\d+/g) ?? [];
   return faults.concat(

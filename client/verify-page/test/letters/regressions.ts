@@ -58,6 +58,22 @@ export const FULL_SIZE_LETTERS = [
     `<div style='max-width:580px;width:100%;padding:9px'>${PROSE}</div></table></table>`,
 ];
 
+const TERMS = "Our terms of business apply to this invoice and to all further deliveries that we make.";
+
+/** The original clips some words of each. No word may lie on another, and the exhibit must not warn. */
+export const CLIPPING_LETTERS = [
+  ["height:30px;min-height:0", "height:30px;min-height:30px", "max-height:2em;min-block-size:1em"]
+    .map((size) => `<div style='${size};width:200px;overflow:hidden'>${TERMS}</div><p>Total 970.00</p>`)
+    .join(""),
+  "<div style='width:60px;min-width:0;margin-left:auto;white-space:nowrap;overflow:hidden'>w1 w2 w3 w4 w5</div>",
+  "<style>td,.item{overflow:hidden;text-overflow:ellipsis;white-space:nowrap}</style>" +
+    `<table style=table-layout:fixed;width:100%><td>${TERMS}<td>850.00<td>12.00</table>` +
+    `<div style=display:flex;width:420px><span class=item style=flex:1;min-width:0>${TERMS}</span><b>860.00</b></div>`,
+  ["clip:rect(0,0,0,0)", "clip:rect(1px 1px 1px 1px)", "clip-path:inset(50%)"]
+    .map((clip) => `<p><span style='position:absolute;width:1px;height:1px;${clip}'>Amount</span>1,325.46`)
+    .join(""),
+];
+
 /** Each hides a word from a reader. */
 export const HIDING_LETTERS = [
   "w1<p style='position:absolute;left:-5000px'>w2",

@@ -8,6 +8,7 @@ import { hostileFlowingLetter, hostileLetter, htmlMail, irregularMail, irregular
 import { honestLetter } from "./honest.ts";
 import { checkColumns, checkHonest, checkHostile, checkSameBytes, checkSlow, shrink } from "./invariants.ts";
 import {
+  CLIPPING_LETTERS,
   FULL_SIZE_LETTERS,
   HIDING_LETTERS,
   HONEST_REGRESSIONS,
@@ -59,6 +60,7 @@ async function checkRegressions(engine: Engine): Promise<number> {
     [HONEST_REGRESSIONS, (letter) => checkHonest(engine, letter)],
     [FULL_SIZE_LETTERS, (letter) => checkHonest(engine, letter, { hasFullSize: true })],
     [HOSTILE_REGRESSIONS, (letter) => checkHostile(engine, letter)],
+    [CLIPPING_LETTERS, (letter) => checkHostile(engine, letter, { isWarnedOf: false })],
     [HIDING_LETTERS, (letter) => checkHostile(engine, letter, { isWarnedOf: true })],
     [SLOW_LETTERS, (letter) => checkSlow(engine, letter)],
   ];
