@@ -22,6 +22,7 @@ export const HONEST_REGRESSIONS = [
     "<p style='display:inline-grid;grid-template-columns:1fr 1fr;gap:9px'><span>12</span><span>42.00</span>",
     "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2>",
     "<p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4</i>",
+    "<style>.label{clip:rect(0,0,0,0)}p>.label{clip:auto}</style><p><span class=label>w6</span></p>",
     // Indentation is not taken for attributes.
     `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1</p>`,
     // The original has a scroll bar for these.
@@ -65,7 +66,7 @@ export const CLIPPING_LETTERS = [
   ["height:30px;min-height:0", "height:30px;min-height:30px", "max-height:2em;min-block-size:1em"]
     .map((size) => `<div style='${size};width:200px;overflow:hidden'>${TERMS}</div><p>Total 970.00</p>`)
     .join(""),
-  "<div style='width:60px;min-width:0;margin-left:auto;white-space:nowrap;overflow:hidden'>w1 w2 w3 w4 w5</div>",
+  `<table><td><div style='width:60px;min-width:0;white-space:nowrap;overflow:hidden'>w1 w2 w3 w4</div><td>850.00</table>`,
   "<style>td,.item{overflow:hidden;text-overflow:ellipsis;white-space:nowrap}</style>" +
     `<table style=table-layout:fixed;width:100%><td>${TERMS}<td>850.00<td>12.00</table>` +
     `<div style=display:flex;width:420px><span class=item style=flex:1;min-width:0>${TERMS}</span><b>860.00</b></div>`,
