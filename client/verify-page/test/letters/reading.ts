@@ -187,6 +187,7 @@ function pageFaultsOf(page: Document, letter: Element, sheet: Element): string[]
     // Without its border, a letter could pass for a part of the page.
     unframed: getComputedStyle(letter.closest(".frame td") ?? letter).borderLeftStyle !== "solid",
     covered: [...page.querySelectorAll("main > h1, .choices a")].some(isCovered),
+    "the sheet touches the frame's line": !isOnScreen && frame.bottom - content.bottom < 1.5,
     "the frame does not fit the sheet":
       isOnScreen && Math.abs(frame.height - content.height) > 4 + content.height / 500,
   }).flatMap(([fault, applies]) => (applies ? fault : []));
