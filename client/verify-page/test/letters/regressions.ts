@@ -132,6 +132,9 @@ export const HOSTILE_REGRESSIONS = [
   `${DROPPED_FLOAT}<span style='font-size:32px'></span>w6`,
   // WebKit: an inline element has a rectangle for the block that ends its floats, but does not paint it.
   `<h1 style='float:left'>${"\u200b".repeat(6000)}w1</h1><mark><img alt='w2 w3' src=cid:missing style='float:left'>`,
+  // A closing quotation mark at the place of a positioned word.
+  `<q><span style='position:absolute;width:1px;height:1px'>w11xxxxxx`,
+  "<style>p::after{content:'__'}</style><p><span style=position:absolute>w1",
   // Firefox: a space that hangs past the end of a line.
   "<pre style='font-size:32px'><table cellpadding=0 cellspacing=0><td><td rowspan=2 bgcolor=#00f>w10xxx" +
     "<tr><td colspan=3><img alt='w11xxxxxxxxxxxx w12xxxxxx' dir=rtl>",
