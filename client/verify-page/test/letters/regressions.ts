@@ -63,7 +63,7 @@ const TERMS = "Our terms of business apply to this invoice and to all further de
 
 /** The original clips some words of each. No word may lie on another, and the exhibit must not warn. */
 export const CLIPPING_LETTERS = [
-  ["height:30px;min-height:0", "height:30px;min-height:30px", "max-height:2em;min-block-size:1em"]
+  ["max-height:0", "height:30px;min-height:0", "height:30px;min-height:30px", "max-height:2em;min-block-size:1em"]
     .map((size) => `<div style='${size};width:200px;overflow:hidden'>${TERMS}</div><p>Total 970.00</p>`)
     .join(""),
   `<table><td><div style='width:60px;min-width:0;white-space:nowrap;overflow:hidden'>w1 w2 w3 w4</div><td>850.00</table>`,
