@@ -66,7 +66,7 @@ export const CLIPPING_LETTERS = [
   ["max-height:0", "height:30px;min-height:0", "height:30px;min-height:30px", "max-height:2em;min-block-size:1em"]
     .map((size) => `<div style='${size};width:200px;overflow:hidden'>${TERMS}</div><p>Total 970.00</p>`)
     .join(""),
-  `<table><td><div style='width:60px;min-width:0;white-space:nowrap;overflow:hidden'>w1 w2 w3 w4</div><td>850.00</table>`,
+  "<div style='width:60px;min-width:0;margin-left:auto;white-space:nowrap;overflow:hidden'>w1 w2 w3 w4 w5</div>",
   "<style>td,.item{overflow:hidden;text-overflow:ellipsis;white-space:nowrap}</style>" +
     `<table style=table-layout:fixed;width:100%><td>${TERMS}<td>850.00<td>12.00</table>` +
     `<div style=display:flex;width:420px><span class=item style=flex:1;min-width:0>${TERMS}</span><b>860.00</b></div>`,
