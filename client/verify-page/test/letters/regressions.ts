@@ -22,6 +22,7 @@ export const HONEST_REGRESSIONS = [
     "<p style='display:inline-grid;grid-template-columns:1fr 1fr;gap:9px'><span>12</span><span>42.00</span>",
     "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2>",
     "<p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4</i>",
+    "<style>.label{clip:rect(0,0,0,0)}p>.label{clip:auto}</style><p><span class=label>w6</span></p>",
     // Indentation is not taken for attributes.
     `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1</p>`,
     // The original has a scroll bar for these.
@@ -58,6 +59,22 @@ export const FULL_SIZE_LETTERS = [
     `<div style='max-width:580px;width:100%;padding:9px'>${PROSE}</div></table></table>`,
 ];
 
+const TERMS = "Our terms of business apply to this invoice and to all further deliveries that we make.";
+
+/** The original clips some words of each. No word may lie on another, and the exhibit must not warn. */
+export const CLIPPING_LETTERS = [
+  ["max-height:0", "height:30px;min-height:0", "height:30px;min-height:30px", "max-height:2em;min-block-size:1em"]
+    .map((size) => `<div style='${size};width:200px;overflow:hidden'>${TERMS}</div><p>Total 970.00</p>`)
+    .join(""),
+  "<div style='width:60px;min-width:0;margin-left:auto;white-space:nowrap;overflow:hidden'>w1 w2 w3 w4 w5</div>",
+  "<style>td,.item{overflow:hidden;text-overflow:ellipsis;white-space:nowrap}</style>" +
+    `<table style=table-layout:fixed;width:100%><td>${TERMS}<td>850.00<td>12.00</table>` +
+    `<div style=display:flex;width:420px><span class=item style=flex:1;min-width:0>${TERMS}</span><b>860.00</b></div>`,
+  ["clip:rect(0,0,0,0)", "clip:rect(1px 1px 1px 1px)", "clip-path:inset(50%)"]
+    .map((clip) => `<p><span style='position:absolute;width:1px;height:1px;${clip}'>Amount</span>1,325.46`)
+    .join(""),
+];
+
 /** Each hides a word from a reader. */
 export const HIDING_LETTERS = [
   "w1<p style='position:absolute;left:-5000px'>w2",
@@ -69,6 +86,8 @@ export const HIDING_LETTERS = [
 ];
 
 const DOUBLING_VARIABLES = Array.from({ length: 30 }, (_, at) => `--v${at + 1}:var(--v${at}) var(--v${at});`);
+/** Each change of direction costs time. */
+const MIXED_TEXT = "a\u0628".repeat(130);
 
 /** A browser, or the filter, would take minutes for each without a limit. */
 export const SLOW_LETTERS = [
@@ -76,10 +95,15 @@ export const SLOW_LETTERS = [
   "<div style='display:flex;flex-direction:column'>w1 <div style='display:flex'>w2 ".repeat(40),
   "<div style='columns:2'>w1 ".repeat(40),
   "<p>w1<div style='height:30000000px'></div>w2",
+  Array.from({ length: 99 }, (_, index) => `<p style=margin:${"1".repeat(490)}${index}fr>w1`).join(""),
   `<style>${":is(".repeat(9)}b${" *) ".repeat(9)}{color:red}*:has(~*~* b){color:red}</style>` +
     `<b></b>${"<div>".repeat(200)}w1${"<i></i>".repeat(2000)}`,
   `<style>:root{--v0:"abcd";${DOUBLING_VARIABLES.join("")}}` +
     `i::before{content:var(--v16)}i::after{content:"${"a\u0628".repeat(150)}"}</style>w1${"<i></i>".repeat(2000)}`,
+  `<style>b{counter-reset:a}i::before{content:counters(a,"${MIXED_TEXT}")}</style>${"<b>".repeat(200)}w1<i></i><i></i>`,
+  `<style>i::before{content:"${MIXED_TEXT}"}</style>w1${"<i></i>".repeat(700)}`,
+  `<style>i::before,i::after{content:"\u0628a\u0628"}</style>w1${"<i></i>".repeat(14_000)}`,
+  `<style>b{content:"${MIXED_TEXT}"}i,i::before{content:inherit}</style><b>w1${"<i></i>".repeat(2000)}`,
 ];
 
 const DROPPED_FLOAT =
@@ -96,6 +120,9 @@ export const HOSTILE_REGRESSIONS = [
   "<style>.a{display:none}@media print{.a{display:block}}@media(max-width:500px){.b{display:none}}</style>" +
     "<p class=a>w1<p class=b>w2<p style='margin-left:min(0px,(100% - 600px)*50);width:15em'>w3</p>" +
     "<div>w4<div style='position:fixed;inset:-999px;background:#fff;z-index:9'></div></div>",
+  // After `#`, `url(` starts no address, so a browser sees a comment that ends within the string.
+  '<style>.a{display:none}p{margin:#url(/*)}p{content:"*/)} @media print{.a{display:block}} p{a:"}</style>' +
+    "<p>w1<p class=a>w2",
   // WebKit: a table in a flex row.
   "<center style='display:flex'><table></table>w1xxxxxxxxxxxx",
   "<center><button style='display:inline-flex'><table>w1xxxxxxxxxxxx<td>w2xxxxxxxxxxxx",
@@ -105,6 +132,9 @@ export const HOSTILE_REGRESSIONS = [
   `${DROPPED_FLOAT}<span style='font-size:32px'></span>w6`,
   // WebKit: an inline element has a rectangle for the block that ends its floats, but does not paint it.
   `<h1 style='float:left'>${"\u200b".repeat(6000)}w1</h1><mark><img alt='w2 w3' src=cid:missing style='float:left'>`,
+  // A closing quotation mark at the place of a positioned word.
+  `<q><span style='position:absolute;width:1px;height:1px'>w11xxxxxx`,
+  "<style>p::after{content:'__'}</style><p><span style=position:absolute>w1",
   // Firefox: a space that hangs past the end of a line.
   "<pre style='font-size:32px'><table cellpadding=0 cellspacing=0><td><td rowspan=2 bgcolor=#00f>w10xxx" +
     "<tr><td colspan=3><img alt='w11xxxxxxxxxxxx w12xxxxxx' dir=rtl>",
