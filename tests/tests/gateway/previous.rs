@@ -34,7 +34,7 @@ async fn provider_with_old_gateway(settings: &str) -> TestProvider {
     }
     assert!(Browser::visit(&provider, ERASED).await.accept(&provider, ERASED).await.contains("It ends."));
     provider.gateway.wait_for_stage("accepted", 1).await;
-    let found = provider.gateway.succeed(&format!("mail find --json {ERASED}")).await;
+    let found = provider.gateway.succeed(&format!("mail find -o json {ERASED}")).await;
     let found: serde_json::Value = serde_json::from_str(&found).unwrap();
     provider
         .gateway

@@ -109,8 +109,7 @@ impl List {
         let config = self.config.read_without_customer_files()?;
         let keys = block_on(async {
             let database = Database::inspect_existing(&config.database()).await?;
-            database.expect_migrated().await?;
-            Ok(database.api_keys().await?)
+            database.api_keys().await
         })?;
         let report = Report { version: JSON_VERSION, keys: keys.into_iter().map(KeyRow::from).collect() };
         self.form.print(&report, |report| {

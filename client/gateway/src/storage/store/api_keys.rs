@@ -20,12 +20,16 @@ impl Database {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn api_keys(&self) -> Result<Vec<ApiKey>> {
-        self.fetch_all(sqlx::query(select!(api_keys, "ORDER BY created, id")))
-            .await?
-            .iter()
-            .map(from_row)
-            .collect()
+    pub async fn api_keys(&self) -> anyhow::Result<Vec<ApiKey>> {
+        // Listing does not migrate, and before schema 23 the purpose is a prefix of the hash.
+        let query = match self.schema_version().await? {
+            ..23 => {
+                "SELECT *, CASE WHEN hash LIKE 'receive:%' THEN 'receive' ELSE 'send' END AS purpose \
+                 FROM api_keys ORDER BY created, id"
+            }
+            _ => select!(api_keys, "ORDER BY created, id"),
+        };
+        Ok(self.fetch_all(sqlx::query(query)).await?.iter().map(from_row).collect::<Result<_>>()?)
     }
 
     /// Removes the API key with this id. Returns `false` if there is none.

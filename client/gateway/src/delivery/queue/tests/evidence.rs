@@ -313,7 +313,10 @@ async fn evidence_outlasts_content_and_is_exported() {
     assert!(backup::restore(&config, &out.path().join("backup")).await.unwrap().missing_files.is_empty());
     let restored = Gateway::open(config).await.unwrap();
     let (subject, files, embedded) = export(&restored, "old").await;
-    assert_eq!((subject.as_str(), files.as_str()), ("", "posting.cbor mail.json certificate.pdf proof.cbor"));
+    assert_eq!(
+        (subject.as_str(), files.as_str()),
+        ("", "posting.cbor mail.json discloses-letter_certificate.pdf certificate.pdf proof.cbor")
+    );
     assert!(embedded.posting.is_some() && embedded.sealed.is_none() && embedded.opening.is_none());
     assert_eq!(
         verify::verify(&Proof::parse(&embedded.proof).unwrap(), &queue.cluster.trust).unwrap().verdict,
