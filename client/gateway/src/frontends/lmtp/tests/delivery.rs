@@ -129,7 +129,7 @@ async fn large_files_are_never_attached() {
     let (mail, _) = stack.invite(json!({})).await;
     let (store, notify) =
         (stack.gateway.store.clone(), MailAction::Notify { stage: Stage::Sent }.on(&mail.id));
-    stack.await_mail("message.opening").await;
+    stack.await_mail(".opening file").await;
     stack.await_task(notify.clone()).await;
     let invite = MailAction::Retry { attempt: Attempt { number: 1, is_link_only: false } }.on(&mail.id);
     for (file, task, words) in
@@ -146,11 +146,11 @@ async fn openings_are_mailed_up_to_the_smtp_limit() {
     let mut stack = GatewayStack::new("submission.max_bytes = 19_000_000").await;
     let (mail, _) = stack.invite(json!({})).await;
     let notify = MailAction::Notify { stage: Stage::Sent }.on(&mail.id);
-    stack.await_mail("message.opening").await;
+    stack.await_mail(".opening file").await;
     stack.await_task(notify.clone()).await;
     stack.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
     stack.gateway.store.make_due_now(&notify).await.unwrap();
-    assert_eq!(stack.await_mail("message.opening").await.files, ["discloses-letter_message.opening"]);
+    assert_eq!(stack.await_mail(".opening file").await.files, ["discloses-letter_message.opening"]);
 }
 
 #[tokio::test]
@@ -261,7 +261,7 @@ async fn reports_and_openings_work_on_postgresql() {
 async fn lose_notification(database: &str) {
     let mut stack = GatewayStack::new(&format!("{database}\n[provider]\nfactor = 'passphrase'")).await;
     let (mail, _) = stack.invite(json!({})).await;
-    let first = stack.await_mail("message.opening").await;
+    let first = stack.await_mail(".opening file").await;
     assert!(
         stack
             .send_report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA))

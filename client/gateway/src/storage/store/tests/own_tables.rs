@@ -53,8 +53,9 @@ async fn count(database: &Database, rows: &str) -> u64 {
 
 /// Interrupts the migration after each of its statements, then completes it, and looks for each fact.
 async fn check_migration(address: &str) {
-    database_of_schema_22(address).await.close().await;
-    let keys = database.api_keys().await.unwrap();
+    let old_database = database_of_schema_22(address).await;
+    let keys = old_database.api_keys().await.unwrap();
+    old_database.close().await;
     assert_eq!(Vec::from_iter(keys.iter().map(|key| key.purpose)), [KeyPurpose::Send, KeyPurpose::Receive]);
     let migration = include_str!("../migrations/23_own_tables.sql");
     for (end, _) in migration.match_indices(";\n") {
