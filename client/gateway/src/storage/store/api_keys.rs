@@ -24,7 +24,8 @@ impl Database {
         // Listing does not migrate, and before schema 23 the purpose is a prefix of the hash.
         let query = match self.schema_version().await? {
             ..23 => {
-                "SELECT *, CASE WHEN hash LIKE 'receive:%' THEN 'receive' ELSE 'send' END AS purpose \
+                "SELECT id, owner, name, created, used, \
+                 CASE WHEN hash LIKE 'receive:%' THEN 'receive' ELSE 'send' END AS purpose \
                  FROM api_keys ORDER BY created, id"
             }
             _ => select!(api_keys, "ORDER BY created, id"),
