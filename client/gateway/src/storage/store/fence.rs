@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail};
 use sqlx::{AnyConnection, AssertSqlSafe, Executor as _, Row as _};
 
 use super::Database;
+use super::schema::CURRENT;
 
 /// The PostgreSQL setting in which a gateway's session declares its program's schema.
 pub(super) const SCHEMA_SETTING: &str = "fairpost.schema";
@@ -22,15 +23,20 @@ pub(super) async fn lock_sqlite(database: &Database) -> anyhow::Result<()> {
     })
 }
 
-/// Fails if a gateway is connected to PostgreSQL. Its last statements identify it.
+/// Fails if a gateway of another schema is connected to PostgreSQL. Its sessions hold a gateway's advisory lock without
+/// the lock of this program's schema. A release without such locks is identified by its last statements.
 pub(super) async fn expect_no_gateway(
     connection: &mut AnyConnection,
     stored_version: usize,
 ) -> anyhow::Result<()> {
-    let query = "SELECT COALESCE(host(client_addr), 'the local socket') FROM pg_stat_activity \
-                 WHERE datname = current_database() AND usename = current_user AND pid <> pg_backend_pid() \
-                 AND state_change > clock_timestamp() - interval '1 minute' \
-                 AND query ~ ' (tasks|heartbeats|mails|deliveries|timeline) .*[$]1' LIMIT 1";
+    let lock_holders = "SELECT pid FROM pg_locks WHERE locktype = 'advisory'";
+    let query = AssertSqlSafe(format!(
+        "SELECT COALESCE(host(client_addr), 'the local socket') FROM pg_stat_activity \
+         WHERE datname = current_database() AND usename = current_user AND pid <> pg_backend_pid() \
+         AND state_change > clock_timestamp() - interval '1 minute' \
+         AND (query ~ ' (tasks|heartbeats|mails|deliveries|timeline) .*[$]1' OR pid IN ({lock_holders} GROUP BY pid \
+              HAVING bool_or(objsubid = 2) AND NOT bool_or(objsubid = 1 AND objid = {CURRENT}))) LIMIT 1"
+    ));
     let Some(row) = sqlx::query(query).fetch_optional(connection).await? else { return Ok(()) };
     bail!(
         "the database was not migrated: a gateway with schema {stored_version} is still connected from {}, and can't \

@@ -49,12 +49,13 @@ impl Sessions {
         // out, and those time out before their clients do.
         let [abandoned_millis, idle_millis, lock_millis] =
             [5, 10, 14].map(|fifteenths| timeout.as_millis() * fifteenths / 15);
+        // The first lock shows a migration this session's schema (`fence`).
         // Not as start-up parameters, which PgBouncer refuses. At a stricter isolation level, concurrent changes fail.
         let setup = format!(
             "SET default_transaction_isolation = 'read committed'; SET {SCHEMA_SETTING} = {CURRENT}; \
              SET idle_in_transaction_session_timeout = {idle_millis}; SET lock_timeout = {lock_millis}; \
              SET tcp_keepalives_idle = 30; SET tcp_keepalives_interval = 10; SET tcp_keepalives_count = 3; \
-             SELECT pg_advisory_lock_shared({gateway_id}, {generation})"
+             SELECT pg_advisory_lock_shared({CURRENT}); SELECT pg_advisory_lock_shared({gateway_id}, {generation})"
         );
         connection.execute(AssertSqlSafe(setup)).await?;
         if generation == 0 {

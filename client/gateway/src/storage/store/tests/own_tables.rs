@@ -152,7 +152,12 @@ async fn postgresql_rejects_each_write_of_a_paused_gateway() {
     let connect = async || sqlx::AnyConnection::connect(&address).await.unwrap();
     let (mut old_gateway, mut administrator) = (connect().await, connect().await);
     old_gateway.execute("SELECT pg_advisory_lock_shared(1, 0)").await.unwrap();
+    let refusal = Database::open(&address).await.err().unwrap();
+    assert!(refusal.to_string().contains("Stop all gateways"), "{refusal:#}");
+    // The old gateway is gone during the migration, and then returns.
+    old_gateway.execute("SELECT pg_advisory_unlock_all()").await.unwrap();
     let database = Database::open(&address).await.unwrap();
+    old_gateway.execute("SELECT pg_advisory_lock_shared(1, 0)").await.unwrap();
     let tables: Vec<_> = fence::table_names().collect();
     assert_eq!(count(&database, "pg_tables WHERE schemaname = 'public'").await, tables.len() as u64);
     for table in tables {
