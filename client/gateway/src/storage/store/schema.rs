@@ -78,7 +78,7 @@ impl Database {
     /// # Errors
     ///
     /// When the schema is older than [`CURRENT`], or can't be read.
-    pub async fn expect_migrated(&self) -> anyhow::Result<()> {
+    pub(crate) async fn expect_migrated(&self) -> anyhow::Result<()> {
         let version = self.schema_version().await?;
         ensure!(
             version >= CURRENT,
