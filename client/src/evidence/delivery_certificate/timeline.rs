@@ -86,6 +86,8 @@ pub enum EventKind {
     ProviderWithdrew,
     /// It erased its copy of the mail's content.
     ContentErased,
+    /// After a loss of records, it can't say whether it had sent the invitation.
+    InvitationUnconfirmed,
 }
 
 impl EventKind {
@@ -117,6 +119,7 @@ impl EventKind {
             Self::Outage => "event-outage",
             Self::InvitationLate => "event-invitation-late",
             Self::InvitationUnsent => "event-invitation-unsent",
+            Self::InvitationUnconfirmed => "event-invitation-unconfirmed",
             Self::PageFailed => "event-page-failed",
             Self::MailUnavailable => "event-mail-unavailable",
             Self::ChoseToAccept => "event-chose-to-accept",
@@ -145,6 +148,7 @@ impl EventKind {
             | Self::PageFailed => Some("obstacle"),
             Self::InvitationLate => Some("obstacle-late"),
             Self::InvitationUnsent => Some("obstacle-unsent"),
+            Self::InvitationUnconfirmed => Some("obstacle-unconfirmed"),
             Self::MailUnavailable => Some("obstacle-mail"),
             Self::OutageCorrected => Some("obstacle-outage-corrected"),
             Self::RecordsLost => Some("obstacle-records-lost"),

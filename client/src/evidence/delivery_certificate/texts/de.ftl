@@ -134,6 +134,7 @@ certificate-event-provider-withdrew = Rücknahme vom Anbieter veranlasst
 certificate-event-content-erased = Inhalt vom Anbieter gelöscht
 certificate-event-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
 certificate-event-invitation-unsent = Einladung nicht vor Ablauf der Frist versandt
+certificate-event-invitation-unconfirmed = Versand der Einladung nicht feststellbar
 certificate-event-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler
 certificate-event-mail-unavailable = Die Kopie der E-Mail beim Anbieter fehlte oder war beschädigt
 certificate-event-chose-to-accept = Empfänger wählte die Annahme
@@ -156,6 +157,9 @@ certificate-obstacle-provider-withdrew = Laut Anbieter hat er die Rücknahme sel
 certificate-obstacle-late =
     Laut Anbieter wurde die Einladung verspätet versandt, sodass weniger Zeit für die Antwort blieb.
 certificate-obstacle-unsent = Laut Anbieter konnte die Einladung nicht vor Ablauf der Frist versandt werden.
+certificate-obstacle-unconfirmed =
+    Nach Angabe des Anbieters ist nicht bekannt, ob er die Einladung versandt hat. Der Empfänger hat daher womöglich
+    nie von dieser E-Mail erfahren.
 certificate-obstacle-delayed =
     Laut Anbieter war die Einladung verzögert, und eine rechtzeitige Zustellung wurde nicht gemeldet. Der Empfänger
     wusste möglicherweise nichts von dieser E-Mail.

@@ -128,6 +128,7 @@ certificate-event-provider-withdrew = Withdrawal requested by the provider
 certificate-event-content-erased = Content erased by the provider
 certificate-event-invitation-late = Invitation sent late, which shortened the time to answer
 certificate-event-invitation-unsent = Invitation not sent before the deadline
+certificate-event-invitation-unconfirmed = Not known whether the invitation was sent
 certificate-event-page-failed = The recipient's page showed a technical error
 certificate-event-mail-unavailable = The provider's copy of the mail was missing or damaged
 certificate-event-chose-to-accept = Recipient chose to accept
@@ -149,6 +150,9 @@ certificate-obstacle-link-disabled =
 certificate-obstacle-provider-withdrew = The provider states that it requested the withdrawal itself.
 certificate-obstacle-late = The provider states that it sent the invitation late, which shortened the time to answer.
 certificate-obstacle-unsent = The provider states that it could not send the invitation before the deadline.
+certificate-obstacle-unconfirmed =
+    The provider states that it does not know whether it sent the invitation, so the recipient may never have learned
+    of this mail.
 certificate-obstacle-delayed =
     The provider states that the invitation was delayed, and that no delivery was reported in time. The recipient may
     not have known of this mail.

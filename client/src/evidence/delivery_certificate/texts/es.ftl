@@ -132,6 +132,7 @@ certificate-event-provider-withdrew = Retirada solicitada por el proveedor
 certificate-event-content-erased = Contenido borrado por el proveedor
 certificate-event-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
 certificate-event-invitation-unsent = Invitación no enviada dentro del plazo
+certificate-event-invitation-unconfirmed = No consta si se envió la invitación
 certificate-event-page-failed = La página del destinatario mostró un error técnico
 certificate-event-mail-unavailable = La copia del correo del proveedor faltaba o estaba dañada
 certificate-event-chose-to-accept = El destinatario eligió aceptar
@@ -155,6 +156,9 @@ certificate-obstacle-link-disabled =
 certificate-obstacle-provider-withdrew = Según el proveedor, él mismo solicitó la retirada.
 certificate-obstacle-late = Según el proveedor, la invitación se envió con retraso, lo que redujo el plazo de respuesta.
 certificate-obstacle-unsent = Según el proveedor, la invitación no pudo enviarse dentro del plazo.
+certificate-obstacle-unconfirmed =
+    Según el proveedor, no sabe si envió la invitación, por lo que es posible que el destinatario nunca haya tenido
+    noticia de este correo.
 certificate-obstacle-delayed =
     Según el proveedor, la invitación se retrasó y no se notificó su entrega a tiempo. Es posible que el destinatario no
     supiera de este correo.

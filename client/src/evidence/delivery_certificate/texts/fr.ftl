@@ -131,6 +131,7 @@ certificate-event-provider-withdrew = Retrait demandé par le prestataire
 certificate-event-content-erased = Contenu effacé par le prestataire
 certificate-event-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
 certificate-event-invitation-unsent = Invitation non envoyée avant la fin du délai
+certificate-event-invitation-unconfirmed = Envoi de l'invitation non établi
 certificate-event-page-failed = La page du destinataire a affiché une erreur technique
 certificate-event-mail-unavailable = La copie du courrier chez le prestataire était absente ou endommagée
 certificate-event-chose-to-accept = Le destinataire a choisi d'accepter
@@ -154,6 +155,9 @@ certificate-obstacle-provider-withdrew = Selon le prestataire, il a lui-même de
 certificate-obstacle-late =
     Selon le prestataire, l'invitation a été envoyée en retard, ce qui a réduit le délai de réponse.
 certificate-obstacle-unsent = Selon le prestataire, l'invitation n'a pas pu être envoyée avant la fin du délai.
+certificate-obstacle-unconfirmed =
+    Selon le prestataire, il ignore s'il a envoyé l'invitation. Le destinataire n'a donc peut-être jamais eu
+    connaissance de ce courrier.
 certificate-obstacle-delayed =
     Selon le prestataire, l'invitation a été retardée, et aucune remise n'a été signalée à temps. Le destinataire n'a
     peut-être pas eu connaissance de cet e-mail.

@@ -132,6 +132,7 @@ certificate-event-provider-withdrew = Ritiro richiesto dal fornitore
 certificate-event-content-erased = Contenuto cancellato dal fornitore
 certificate-event-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
 certificate-event-invitation-unsent = Invito non spedito entro la scadenza
+certificate-event-invitation-unconfirmed = Spedizione dell'invito non accertata
 certificate-event-page-failed = La pagina del destinatario ha mostrato un errore tecnico
 certificate-event-mail-unavailable = La copia del messaggio presso il fornitore era assente o danneggiata
 certificate-event-chose-to-accept = Il destinatario ha scelto di accettare
@@ -155,6 +156,9 @@ certificate-obstacle-provider-withdrew = Secondo il fornitore, ha richiesto esso
 certificate-obstacle-late =
     Secondo il fornitore, l'invito è stato spedito in ritardo, riducendo il tempo per rispondere.
 certificate-obstacle-unsent = Secondo il fornitore, non è stato possibile spedire l'invito entro la scadenza.
+certificate-obstacle-unconfirmed =
+    Secondo il fornitore, non è noto se l'invito sia stato spedito. Il destinatario potrebbe quindi non aver mai saputo
+    di questo messaggio.
 certificate-obstacle-delayed =
     Secondo il fornitore, l'invito è rimasto in attesa e non ne è stata segnalata la consegna in tempo. Il destinatario
     potrebbe non aver saputo di questa e-mail.
