@@ -564,6 +564,12 @@ report-undecidable-save =
     Bitte sichern Sie Ihre Nachricht und deren Anhänge. Nach dem { $date } bewahren wir keinen Inhalt dieses
     Einschreibens mehr auf, und ein später ausgestellter Nachweis enthält ihn nicht.
 report-was-undecidable = Aus technischen Gründen hatten wir keine Antwort auf dieses Einschreiben mehr entgegengenommen.
+report-invitation-unconfirmed =
+    Nach einer technischen Störung können wir nicht sagen, ob wir die Einladung zu Ihrem Einschreiben an { $recipient }
+    versandt haben. Der Empfänger weiß womöglich nichts davon.
+report-invitation-unconfirmed-advice =
+    Von uns aus senden wir die Einladung nicht erneut. Wird das Einschreiben noch benötigt, senden Sie bitte eine
+    Erinnerung, die den Link enthält, oder bitten Sie uns um den Versand. Andernfalls ziehen Sie es zurück.
 report-lost =
     Nach einer technischen Störung haben wir unsere Aufzeichnungen zu Ihrem E-Mail-Einschreiben an { $recipient }
     verloren. Sein Link funktioniert nicht mehr, und Sie erhalten dazu keine weitere Benachrichtigung. Das liegt nicht
@@ -631,6 +637,7 @@ timeline-provider-withdrew = Rücknahme vom Anbieter veranlasst
 timeline-erased = Inhalt vom Anbieter gelöscht
 timeline-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
 timeline-invitation-unsent = Einladung nicht vor Ablauf der Frist versandt
+timeline-invitation-unconfirmed = Versand der Einladung nicht feststellbar
 timeline-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler
 timeline-mail-unavailable = Die Kopie der E-Mail beim Anbieter fehlte oder war beschädigt
 timeline-chose-to-accept = Empfänger wählte die Annahme

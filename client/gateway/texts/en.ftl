@@ -513,6 +513,12 @@ report-undecidable-save =
     Please save your message and its attachments. We keep no content of this mail after { $date }, and a certificate
     that we issue later will not contain it.
 report-was-undecidable = For technical reasons, we had stopped taking an answer to this mail.
+report-invitation-unconfirmed =
+    After a technical failure, we cannot say whether we sent the invitation for your certified mail to { $recipient }.
+    The recipient may not know of it.
+report-invitation-unconfirmed-advice =
+    We do not send the invitation again by ourselves. If the mail is still needed, please send a reminder, which has the
+    link, or ask us to send the invitation. Otherwise withdraw the mail.
 report-lost =
     After a technical failure, we have lost our records of your certified mail to { $recipient }. Its link no longer
     works, and we will send you no further notification about it. This is not the recipient’s doing.
@@ -570,6 +576,7 @@ timeline-provider-withdrew = Withdrawal requested by the provider
 timeline-erased = Content erased by the provider
 timeline-invitation-late = Invitation sent late, which shortened the time to answer
 timeline-invitation-unsent = Invitation not sent before the deadline
+timeline-invitation-unconfirmed = Not known whether the invitation was sent
 timeline-page-failed = The recipient's page showed a technical error
 timeline-mail-unavailable = The provider's copy of the mail was missing or damaged
 timeline-chose-to-accept = Recipient chose to accept

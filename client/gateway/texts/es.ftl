@@ -518,6 +518,12 @@ report-undecidable-save =
     Guarde su mensaje y sus adjuntos. No conservamos ningún contenido de este correo después del { $date }, y un
     certificado emitido más tarde no lo incluirá.
 report-was-undecidable = Por motivos técnicos, habíamos dejado de admitir una respuesta a este correo.
+report-invitation-unconfirmed =
+    Tras un fallo técnico, no podemos decir si enviamos la invitación de su correo certificado a { $recipient }. Es
+    posible que el destinatario no sepa de él.
+report-invitation-unconfirmed-advice =
+    No volvemos a enviar la invitación por iniciativa propia. Si aún necesita el correo, envíe un recordatorio, que
+    incluye el enlace, o pídanos que enviemos la invitación. De lo contrario, retírelo.
 report-lost =
     Tras un fallo técnico, hemos perdido los registros de su correo certificado a { $recipient }. Su enlace ya no
     funciona, y no recibirá más notificaciones sobre él. No se debe al destinatario.
@@ -579,6 +585,7 @@ timeline-provider-withdrew = Retirada solicitada por el proveedor
 timeline-erased = Contenido borrado por el proveedor
 timeline-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
 timeline-invitation-unsent = Invitación no enviada dentro del plazo
+timeline-invitation-unconfirmed = No consta si se envió la invitación
 timeline-page-failed = La página del destinatario mostró un error técnico
 timeline-mail-unavailable = La copia del correo del proveedor faltaba o estaba dañada
 timeline-chose-to-accept = El destinatario eligió aceptar

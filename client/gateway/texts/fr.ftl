@@ -541,6 +541,12 @@ report-undecidable-save =
     Veuillez enregistrer votre message et ses pièces jointes. Nous ne conservons aucun contenu de ce courrier après le
     { $date }, et un certificat établi plus tard ne le contiendra pas.
 report-was-undecidable = Pour des raisons techniques, nous ne recevions plus de réponse à ce courrier.
+report-invitation-unconfirmed =
+    À la suite d’une panne technique, nous ne pouvons pas dire si nous avons envoyé l’invitation de votre recommandé à
+    { $recipient }. Le destinataire n’en a peut-être pas connaissance.
+report-invitation-unconfirmed-advice =
+    Nous ne renvoyons pas l’invitation de nous-mêmes. Si le recommandé est toujours nécessaire, envoyez un rappel, qui
+    contient le lien, ou demandez-nous d’envoyer l’invitation. Sinon, retirez-le.
 report-lost =
     À la suite d’une panne technique, nous avons perdu nos données sur votre recommandé pour { $recipient }. Son lien ne
     fonctionne plus, et vous ne recevrez plus de notification à son sujet. Le destinataire n’y est pour rien.
@@ -606,6 +612,7 @@ timeline-provider-withdrew = Retrait demandé par le prestataire
 timeline-erased = Contenu effacé par le prestataire
 timeline-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
 timeline-invitation-unsent = Invitation non envoyée avant la fin du délai
+timeline-invitation-unconfirmed = Envoi de l'invitation non établi
 timeline-page-failed = La page du destinataire a affiché une erreur technique
 timeline-mail-unavailable = La copie du courrier chez le prestataire était absente ou endommagée
 timeline-chose-to-accept = Le destinataire a choisi d'accepter

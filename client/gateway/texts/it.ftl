@@ -524,6 +524,12 @@ report-undecidable-save =
     Salvi il Suo messaggio e gli allegati. Dopo il { $date } non ne conserviamo alcun contenuto, e un certificato emesso
     in seguito non lo includerà.
 report-was-undecidable = Per motivi tecnici non accoglievamo più una risposta a questo messaggio.
+report-invitation-unconfirmed =
+    A seguito di un guasto tecnico non possiamo dire se abbiamo spedito l’invito della Sua raccomandata a
+    { $recipient }. Il destinatario potrebbe non esserne a conoscenza.
+report-invitation-unconfirmed-advice =
+    Non spediamo di nuovo l’invito di nostra iniziativa. Se la raccomandata serve ancora, invii un promemoria, che
+    contiene il link, oppure ci chieda di spedire l’invito. Altrimenti la ritiri.
 report-lost =
     A seguito di un guasto tecnico abbiamo perso le registrazioni della Sua e-mail raccomandata a { $recipient }. Il
     link non funziona più e non riceverà altre notifiche al riguardo. Ciò non dipende dal destinatario.
@@ -585,6 +591,7 @@ timeline-provider-withdrew = Ritiro richiesto dal fornitore
 timeline-erased = Contenuto cancellato dal fornitore
 timeline-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
 timeline-invitation-unsent = Invito non spedito entro la scadenza
+timeline-invitation-unconfirmed = Spedizione dell'invito non accertata
 timeline-page-failed = La pagina del destinatario ha mostrato un errore tecnico
 timeline-mail-unavailable = La copia del messaggio presso il fornitore era assente o danneggiata
 timeline-chose-to-accept = Il destinatario ha scelto di accettare

@@ -15,11 +15,12 @@ use futures::future::join_all;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
+pub(super) use self::faults::curl;
 use super::letters::header;
 use super::site::TestProvider;
 
 /// Set this environment variable to reproduce a failure.
-const SEED_VARIABLE: &str = "FAIRPOST_TEST_SEED";
+pub(super) const SEED_VARIABLE: &str = "FAIRPOST_TEST_SEED";
 /// The environment variable for the number of mails, each of which goes to all recipients.
 const MAILS_VARIABLE: &str = "FAIRPOST_MAILS";
 const DEFAULT_MAILS: usize = 12;

@@ -34,6 +34,7 @@ mod oversized;
 mod owners;
 mod previous;
 mod probes;
+mod rebuilt;
 mod reloaded;
 mod restored;
 mod second;

@@ -48,11 +48,13 @@ async fn lost_rows_are_reported_and_mails_open() {
         refused.code == Some(1) && refused.err.contains("`fairpost-gateway after-restore`"),
         "{refused:?}"
     );
-    provider.gateway.succeed("after-restore").await;
+    // A mail that an earlier release has stored has no record.
+    fs::remove_dir_all(data.join("files/records")).unwrap();
+    let orphan = "anna@example.org -> carl@example.net";
+    assert_output(&provider, "after-restore", 0, orphan).await;
     provider.gateway.launch();
     provider.gateway.wait_for_stage("accepted", 1).await;
     assert!(browser.submit_form("/accept", &form).await.contains("The lease ends."));
-    let orphan = "anna@example.org -> carl@example.net";
     assert_output(&provider, "files", 2, orphan).await;
     assert!(String::from_utf8(provider.command(&["check"]).await.out).unwrap().contains(orphan));
 

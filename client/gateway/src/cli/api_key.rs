@@ -8,8 +8,10 @@ use fairpost_gateway::frontends::api::keys;
 use fairpost_gateway::model::{ApiKey, KeyPurpose};
 use fairpost_gateway::services::journal::Action;
 use fairpost_gateway::storage::store::Database;
+use fairpost_gateway::storage::store::records::Act;
 use serde::Serialize;
 
+use super::backup::save_acts;
 use super::output::{OutputFormat, print};
 use super::{ConfigArgs, Exit, block_on, webhook};
 
@@ -58,7 +60,9 @@ impl NewApiKeyArgs {
         let secret = block_on(Box::pin(async {
             let database = Database::open_existing(&config.database()).await?;
             let purpose = if self.receive { KeyPurpose::Receive } else { KeyPurpose::Send };
-            keys::grant(&database, &config, &self.owner, &self.name, purpose).await
+            let secret = keys::grant(&database, &config, &self.owner, &self.name, purpose).await?;
+            save_acts(&config, database).await;
+            Ok(secret)
         }))?;
         print(&format!("{secret}\n"))?;
         Ok(Exit::Done)
@@ -139,7 +143,7 @@ pub(super) struct Remove {
 impl Remove {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_without_customer_files()?;
-        let webhooks = block_on(async {
+        let webhooks = block_on(Box::pin(async {
             let database = Database::open_existing(&config.database()).await?;
             let key =
                 database.api_keys().await?.into_iter().find(|key| key.id == self.id).with_context(|| {
@@ -147,8 +151,10 @@ impl Remove {
                 })?;
             Action::new("api-key remove", &key.id).related(&key.owner).record(&database).await?;
             database.remove_api_key(&key.id).await?;
+            database.add_act(&Act::RemoveApiKey { id: key.id }).await?;
+            save_acts(&config, database.clone()).await;
             webhook::list(&database, Some(&key.owner)).await
-        })?;
+        }))?;
         if !webhooks.is_empty() {
             let _ = write!(
                 std::io::stderr(),

@@ -1,13 +1,19 @@
 //! `fairpost-gateway backup`, `restore` and `after-restore`.
 
+use std::collections::HashSet;
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use fairpost_gateway::admin::backup::{self, BackupSummary};
+use fairpost_common::text::printable;
+use fairpost_gateway::admin::backup::{self, Aftermath, BackupSummary, Survivors};
+use fairpost_gateway::config::Config;
+use fairpost_gateway::storage::store::Database;
+use fairpost_gateway::storage::store::records::{Recovery, StaleCredential};
 use serde::Serialize;
 
 use super::output::{OutputFormat, print};
-use super::{ConfigArgs, Exit, block_on};
+use super::{ConfigArgs, Exit, block_on, describe_error};
 
 const JSON_VERSION: u32 = 1;
 
@@ -15,7 +21,7 @@ const JSON_VERSION: u32 = 1;
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway backup --out /var/lib/gateway-backups/monday\n\n\
                         The backup contains no keys: keep gateway.key, the CAs and the configuration separately. \
-                        Exits with 2 if a file that the database refers to is missing.")]
+                        Exits with 2 if a file is missing or damaged, or no key decrypts it.")]
 pub(super) struct Backup {
     #[command(flatten)]
     config: ConfigArgs,
@@ -29,21 +35,31 @@ pub(super) struct Backup {
 impl Backup {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_without_customer_files()?;
-        print_summary(self.form, "saved", block_on(Box::pin(backup::save(&config, &self.out)))?)
+        print_report(self.form, "saved", block_on(Box::pin(backup::save(&config, &self.out)))?, None)
     }
 }
 
-/// Restore a backup into an empty database and file store.
+/// Restore a backup into an empty database, and rebuild what has happened since from the surviving files.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  fairpost-gateway restore /var/lib/gateway-backups/monday\n\n\
+#[command(
+    after_help = "Example:\n  fairpost-gateway restore /var/lib/gateway-backups/monday --files /var/lib/fairpost-gateway.old/files\n\n\
     Run it as the gateway's user, with all gateways stopped. The backup of one kind of database or file store can be \
-    restored into another. Exits with 2 if the backup lacks a file.")]
+    restored into another. Exits with 2 if a file is missing or damaged, no key decrypts it, or an act \
+    can't be repeated."
+)]
 pub(super) struct Restore {
     #[command(flatten)]
     config: ConfigArgs,
     /// The directory that `backup` wrote.
     #[arg(value_name = "DIR")]
     backup: PathBuf,
+    /// The gateway's old file store, a directory or an s3:// URL, which is only read [default: what the configured
+    /// `files` has].
+    #[arg(long, value_name = "LOCATION")]
+    files: Option<String>,
+    /// Take only the backup, since a thief may have changed the old files. The configured `files` must be empty.
+    #[arg(long, conflicts_with = "files")]
+    after_theft: bool,
     #[command(flatten)]
     failure: FailureTimeArgs,
     #[command(flatten)]
@@ -54,8 +70,14 @@ impl Restore {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_without_customer_files()?;
         block_on(Box::pin(backup::expect_unused_files(&config)))?;
-        let restoring = backup::restore_after_failure(&config, &self.backup, self.failure.failed_at);
-        print_summary(self.form, "restored", block_on(Box::pin(restoring))?)
+        let survivors = match self.files {
+            Some(location) => Survivors::At(location),
+            None if self.after_theft => Survivors::Distrusted,
+            None => Survivors::Configured,
+        };
+        let restoring = backup::restore_with(&config, &self.backup, &survivors, self.failure.failed_at);
+        let (summary, aftermath) = block_on(Box::pin(restoring))?;
+        print_report(self.form, "restored", summary, Some(aftermath))
     }
 }
 
@@ -70,8 +92,9 @@ struct FailureTimeArgs {
 /// Record that the database was restored with other tools, such as PostgreSQL's or a file system's snapshot.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway after-restore --failed-at 2026-03-02T09:30:00Z\n\n\
-    Run it with all gateways stopped. As `restore` does, it records which period is lost, ends the portal's sessions, \
-    stops running mailings, and has the gateways ask the cluster before they send a waiting invitation.")]
+    Run it with all gateways stopped. As `restore` does, it rebuilds mails and repeats acts from the configured \
+    `files`, records which period is lost, ends the portal's sessions, and stops running mailings. Exits with 2 if an \
+    act can't be repeated. After a theft, restore the files too.")]
 pub(super) struct AfterRestore {
     #[command(flatten)]
     config: ConfigArgs,
@@ -86,13 +109,23 @@ impl AfterRestore {
             backup::expect_stopped(&config),
             backup::expect_unused_files(&config),
         )))?;
-        print(&match block_on(Box::pin(backup::after_restore(&config, self.failure.failed_at)))? {
-            Some(lost_period) => {
-                format!("The records from {} until {} are lost.\n", lost_period.began, lost_period.ended)
-            }
-            None => "No gateway has run with this database.\n".to_owned(),
-        })?;
-        Ok(Exit::Done)
+        let aftermath = block_on(Box::pin(backup::after_restore(&config, self.failure.failed_at)))?;
+        if aftermath.lost_period.is_none() {
+            print("No gateway has run with this database.\n")?;
+        }
+        print(&render_aftermath(&aftermath))?;
+        Ok(if aftermath.recovery.failed_acts.is_empty() { Exit::Done } else { Exit::Degraded })
+    }
+}
+
+/// Writes the files of the acts that a command has just added. The command has succeeded even if that fails.
+pub(super) async fn save_acts(config: &Config, database: Database) {
+    if let Err(error) = Box::pin(backup::save_pending_acts(config, database)).await {
+        let _ = writeln!(
+            std::io::stderr(),
+            "fairpost-gateway: a restore would undo this until a running gateway has recorded it among the files: {}",
+            describe_error(&error)
+        );
     }
 }
 
@@ -101,20 +134,84 @@ struct Report {
     version: u32,
     #[serde(flatten)]
     copied: BackupSummary,
+    #[serde(flatten)]
+    aftermath: Option<Aftermath>,
 }
 
-fn print_summary(output_format: OutputFormat, verb: &str, summary: BackupSummary) -> anyhow::Result<Exit> {
-    let report = Report { version: JSON_VERSION, copied: summary };
-    output_format.print(&report, |Report { copied: summary, .. }| {
-        let mut text = format!("{verb} {} mails and {} files\n", summary.mails, summary.files);
-        if summary.unencrypted_mails > 0 {
-            let number = summary.unencrypted_mails;
-            text.push_str(&format!(
-                "{number} mails stored by an earlier gateway version are not encrypted in this backup\n"
-            ));
-        }
-        text.extend(summary.missing_files.iter().map(|name| format!("missing: {name}\n")));
-        text
+fn print_report(
+    output_format: OutputFormat,
+    verb: &str,
+    copied: BackupSummary,
+    aftermath: Option<Aftermath>,
+) -> anyhow::Result<Exit> {
+    let is_whole = copied.missing_files.is_empty()
+        && copied.unchecked_files == 0
+        && aftermath.as_ref().is_none_or(|aftermath| aftermath.recovery.failed_acts.is_empty());
+    output_format.print(&Report { version: JSON_VERSION, copied, aftermath }, |report| {
+        render_summary(verb, &report.copied)
+            + &report.aftermath.as_ref().map(render_aftermath).unwrap_or_default()
     })?;
-    Ok(if report.copied.missing_files.is_empty() { Exit::Done } else { Exit::Degraded })
+    Ok(if is_whole { Exit::Done } else { Exit::Degraded })
+}
+
+fn render_summary(verb: &str, summary: &BackupSummary) -> String {
+    let BackupSummary { mails, files, unencrypted_mails, missing_files, damaged_files, unchecked_files } =
+        summary;
+    let mut text = format!("{verb} {mails} mails and {files} files\n");
+    if *unencrypted_mails > 0 {
+        text += &format!(
+            "{unencrypted_mails} mails stored by an earlier gateway version are not encrypted in this backup\n"
+        );
+    }
+    let damaged_files: HashSet<_> = damaged_files.iter().collect();
+    for name in missing_files {
+        text += &format!("{}: {name}\n", if damaged_files.contains(name) { "damaged" } else { "missing" });
+    }
+    if *unchecked_files > 0 {
+        text += &format!(
+            "{unchecked_files} files were copied, but no key in `keys` decrypts them: add the gateway's earlier key or \
+             a recovery key, and run `fairpost-gateway files`\n"
+        );
+    }
+    text
+}
+
+fn render_aftermath(aftermath: &Aftermath) -> String {
+    let Recovery { rebuilt_mails, repeated_acts, failed_acts, stale_credentials } = &aftermath.recovery;
+    let mut lines = Vec::new();
+    if let Some(period) = &aftermath.lost_period {
+        lines.push(format!("The records from {} until {} are lost.", period.began, period.ended));
+    }
+    if aftermath.has_surviving_files {
+        lines.push(format!(
+            "From the surviving files: rebuilt {rebuilt_mails} mails, and repeated {repeated_acts} acts."
+        ));
+    }
+    lines.extend(failed_acts.iter().map(|act| format!("Repeat by hand: {}", printable(act))));
+    let runbook = "docs/gateway/restore.md#if-the-files-are-lost";
+    match aftermath {
+        Aftermath { lost_period: None, .. } => {}
+        Aftermath { has_surviving_files: false, .. } => lines.push(format!(
+            "No surviving files were taken, so that period's mails are lost, and its erasures and revocations undone. \
+             Repeat those, and tell all customers: see {runbook}"
+        )),
+        Aftermath { is_older_than_records: true, .. } => lines.push(format!(
+            "The backup is from before 0.10.0. Repeat the erasures and revocations between it and the upgrade, and tell \
+             all customers: see {runbook}"
+        )),
+        _ if stale_credentials.is_empty() && aftermath.lost_mails.is_empty() => {
+            lines.push("You need not tell anybody.".to_owned());
+        }
+        _ => {}
+    }
+    for StaleCredential { owner, id } in stale_credentials {
+        lines.push(format!("Tell {owner}: {id} is gone or has its earlier secret, so they need a new one."));
+    }
+    if !aftermath.lost_mails.is_empty() {
+        lines.push(
+            "These mails can't be rebuilt. The gateway tells each sender who is a customer:".to_owned(),
+        );
+        lines.extend(aftermath.lost_mails.iter().map(|orphan| format!("    {orphan}")));
+    }
+    lines.iter().map(|line| format!("{line}\n")).collect()
 }

@@ -6,8 +6,10 @@ use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::AddressOrDomain;
 use fairpost_gateway::services::journal::Action;
 use fairpost_gateway::storage::store::Database;
+use fairpost_gateway::storage::store::records::Act;
 use fairpost_gateway::storage::store::webhooks::Webhook;
 
+use super::backup::save_acts;
 use super::output::OutputFormat;
 use super::{ConfigArgs, Exit, block_on};
 
@@ -38,7 +40,7 @@ pub(super) enum Subcommands {
 
 impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        block_on(async {
+        block_on(Box::pin(async {
             match self {
                 Self::List { config, owner, form: output_format } => {
                     let owner = owner.as_deref().map(read_owner).transpose()?;
@@ -51,18 +53,20 @@ impl Subcommands {
                         })
                 }
                 Self::Remove { config, id } => {
-                    let database =
-                        Database::open_existing(&config.read_without_customer_files()?.database()).await?;
+                    let config = config.read_without_customer_files()?;
+                    let database = Database::open_existing(&config.database()).await?;
                     let webhook = database.webhooks().await?.into_iter().find(|webhook| webhook.id == id);
                     let webhook = webhook.with_context(|| {
                         format!("there is no webhook {id:?}: `fairpost-gateway webhook list` lists all")
                     })?;
                     Action::new("webhook remove", &id).related(&webhook.owner).record(&database).await?;
                     database.remove_webhook(&id).await?;
+                    database.add_act(&Act::RemoveWebhook { id }).await?;
+                    save_acts(&config, database).await;
                     Ok(())
                 }
             }
-        })?;
+        }))?;
         Ok(Exit::Done)
     }
 }

@@ -68,7 +68,9 @@ pub async fn expect_erasable(gateway: &Gateway, exchange: &Exchange) -> anyhow::
 /// When the database or the files can't be written, or no certificate can be issued. The queue then completes it.
 pub async fn erase(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<()> {
     Box::pin(deletion::save_letter_hashes(gateway, exchange)).await.context("nothing was erased")?;
-    gateway.store.record_erasure(exchange, fairpost::now().plus(REPETITION_DELAY)).await?;
+    let now = fairpost::now();
+    gateway.store.record_erasure(exchange, now, now.plus(REPETITION_DELAY)).await?;
+    Box::pin(gateway.store.record_erasure_act(exchange, keeps_reference(gateway))).await?;
     Box::pin(complete(gateway, exchange)).await.context(
         "the recipient's link is closed, but the erasure is incomplete. Repeat this command, or leave it to a running \
          gateway, which tries again in 15 minutes",
@@ -80,13 +82,16 @@ pub async fn erase(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<()>
     Ok(())
 }
 
+fn keeps_reference(gateway: &Gateway) -> bool {
+    gateway.config.retention_in_force(Setting::KeepReferences) > 0
+}
+
 /// Deletes what is left of an erased mail's content, and issues the certificate that states the erasure.
 pub(crate) async fn complete(gateway: &Gateway, exchange: &Exchange) -> anyhow::Result<()> {
     let store = &gateway.store;
     store.check_files_match_database().await?;
     let sent_mail = store.mail_by_exchange(exchange).await?;
-    let occasion =
-        Occasion::Erasure { keeps_reference: gateway.config.retention_in_force(Setting::KeepReferences) > 0 };
+    let occasion = Occasion::Erasure { keeps_reference: keeps_reference(gateway) };
     // A hold can have been placed since the erasure was recorded.
     let deletes_copies = !occasion.spares(&store.database().custody(exchange).await?, MailRows::Copies);
     // Copies are recognized by the mail's own opening, so the opening must stay until they are gone.

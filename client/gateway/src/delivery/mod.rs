@@ -18,5 +18,6 @@ pub(crate) mod message;
 pub(crate) mod orphans;
 pub(crate) mod queue;
 pub(crate) mod received;
+mod records;
 pub(crate) mod retention;
 pub mod support;

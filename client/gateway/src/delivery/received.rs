@@ -15,6 +15,7 @@ use tokio::task::spawn_blocking;
 
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
+use crate::delivery::records;
 use crate::model::custody::{MailFile, Reader};
 use crate::model::{
     Exchange, ExchangeAction, Mail, MailForPickup, PickupLink, ReceivedMail, Stage, TimelineEventKind,
@@ -53,6 +54,7 @@ pub(crate) async fn store_inbound(
             None => false,
         };
         enter(gateway, &ReceivedMail::of_pickup(&delivery, is_guarded)).await?;
+        Box::pin(records::save(gateway, exchange)).await?;
     }
     Ok(Some(delivery.link))
 }
@@ -102,7 +104,12 @@ pub(crate) async fn enter_sent_mail(gateway: &Gateway, mail: &Mail) -> anyhow::R
     let Some(delivery) = store.delivery_by_exchange(&mail.exchange).await? else { return Ok(()) };
     let may_be_known = match mail.stage {
         Stage::Sealed => false,
-        Stage::Sent | Stage::Accepted | Stage::Refused => true,
+        Stage::Accepted | Stage::Refused => true,
+        Stage::Sent => {
+            let timeline = store.timeline_without_outages(&mail.exchange).await?;
+            timeline.iter().all(|entry| entry.step != TimelineEventKind::InvitationUnconfirmed)
+                || timeline.iter().any(|entry| entry.step.has_told_recipient())
+        }
         Stage::Expired | Stage::Withdrawn | Stage::Undeliverable => {
             let timeline = store.timeline_without_outages(&mail.exchange).await?;
             timeline.iter().any(|entry| entry.step == TimelineEventKind::Invited)
@@ -160,8 +167,7 @@ async fn enter_deliveries(gateway: &Gateway, deliveries: Vec<MailForPickup>) -> 
     store.mark_deliveries_checked(deliveries).await
 }
 
-/// For a week after a restore, stores other providers' mails again whose files have outlived their rows. A customer's
-/// mail stays lost, because its sender has no record of it either.
+/// For a week after a restore, stores other providers' mails again that have a file, but neither a row nor a record.
 pub(crate) async fn recover_lost(gateway: &Gateway) -> anyhow::Result<()> {
     let (store, config) = (&gateway.store, &gateway.config);
     if store.database().recently_lost_periods().await?.is_empty() {

@@ -207,7 +207,7 @@ pub async fn resend(store: &Store, id: &str) -> Result<(), Refusal> {
 pub async fn withdraw(store: &Store, id: &str) -> Result<(), Refusal> {
     let mail = find_open_mail(store, id).await?;
     store.record_action(&mail, StaffAction::Withdraw, SUPPORT_ACTOR).await?;
-    Ok(store.make_due_now(&MailAction::Withdraw.on(&mail.id)).await?)
+    Ok(store.request_withdrawal(&mail, true, false).await?)
 }
 
 async fn find_open_mail(store: &Store, id: &str) -> Result<Mail, Refusal> {

@@ -23,6 +23,8 @@ pub(crate) enum Obstacle {
     LateInvitation,
     /// The invitation had not left by the deadline.
     UnsentInvitation,
+    /// After a restore, it is unknown whether the invitation has left.
+    UnconfirmedInvitation,
     /// The recipient's page.
     Page,
     /// The stored copy of the sealed mail.
@@ -130,6 +132,7 @@ impl DeliveryReport {
             Self::Blocked(Obstacle::Outage, reason) => (Kind::Outage, reason),
             Self::Blocked(Obstacle::LateInvitation, reason) => (Kind::InvitationLate, reason),
             Self::Blocked(Obstacle::UnsentInvitation, reason) => (Kind::InvitationUnsent, reason),
+            Self::Blocked(Obstacle::UnconfirmedInvitation, reason) => (Kind::InvitationUnconfirmed, reason),
             Self::Blocked(Obstacle::Page, reason) => (Kind::PageFailed, reason),
             Self::Blocked(Obstacle::File, reason) => (Kind::MailUnavailable, reason),
             Self::Blocked(Obstacle::Display, reason) => (Kind::DisplayFailed, reason),

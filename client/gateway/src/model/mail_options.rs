@@ -71,6 +71,9 @@ pub struct MailOptions {
     /// The id of the API key that sent it, or the user of a shared mailbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent_by: Option<String>,
+    /// The name of the API request that sent it, by which its record finds that request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idempotency_key: Option<String>,
     /// The `keep_days` of the sender's domain at submission.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_days: Option<u32>,

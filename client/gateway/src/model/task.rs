@@ -158,6 +158,8 @@ tasks! {
         Receive                               = "receive",       Background 2, "follow", false, false;
         /// Call the recipient's webhooks.
         CallReceived { topic: ReceivedTopic } = "call-received", Background 1, "call",   false, false;
+        /// Write the record from which a restore rebuilds the mail.
+        Record                                = "record",        Background 1, "record", false, false;
         /// Erase a mail's content once more, since a task that was running may have stored it again.
         Erase                                 = "erase",         Background 4, "erase",  false, false;
     }

@@ -71,6 +71,8 @@ pub enum TimelineEventKind {
     InvitationLate,
     /// The invitation had not left by the deadline.
     InvitationUnsent,
+    /// A restore has rebuilt the mail, and its record does not show that the invitation had left.
+    InvitationUnconfirmed,
     /// A request for the recipient's page failed.
     PageFailed,
     /// The sealed mail was missing or damaged.
@@ -108,7 +110,7 @@ pub enum TimelineEventKind {
 }
 
 impl TimelineEventKind {
-    pub(crate) const ALL: [Self; 41] = [
+    pub(crate) const ALL: [Self; 42] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
@@ -133,6 +135,7 @@ impl TimelineEventKind {
         Self::Outage,
         Self::InvitationLate,
         Self::InvitationUnsent,
+        Self::InvitationUnconfirmed,
         Self::PageFailed,
         Self::MailUnavailable,
         Self::ChoseToAccept,
@@ -179,6 +182,7 @@ impl TimelineEventKind {
             Self::Outage => "outage",
             Self::InvitationLate => "invitation_late",
             Self::InvitationUnsent => "invitation_unsent",
+            Self::InvitationUnconfirmed => "invitation_unconfirmed",
             Self::PageFailed => "page_failed",
             Self::MailUnavailable => "mail_unavailable",
             Self::ChoseToAccept => "chose_to_accept",
@@ -202,6 +206,11 @@ impl TimelineEventKind {
     /// Whether it is the recipient's answer.
     pub(crate) const fn is_choice(self) -> bool {
         matches!(self, Self::ChoseToAccept | Self::ChoseToDecline)
+    }
+
+    /// Whether the recipient has been sent his link, or has used it.
+    pub(crate) const fn has_told_recipient(self) -> bool {
+        matches!(self, Self::Invited | Self::LinkSent | Self::Reminded | Self::CodeSent)
     }
 
     /// The id of its label.

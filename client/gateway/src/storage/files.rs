@@ -9,6 +9,7 @@
 mod bulk_writer;
 mod directory;
 mod encrypted;
+mod integrity;
 mod s3;
 mod spooled_buffer;
 #[cfg(test)]
@@ -23,6 +24,7 @@ pub(crate) use bulk_writer::BulkWriter;
 use directory::LocalDirectory;
 pub(in crate::storage) use encrypted::EncryptedFiles;
 pub(crate) use encrypted::EncryptingWriter;
+pub(crate) use integrity::Integrity;
 pub(crate) use s3::BucketDown;
 use s3::{Bucket, CredentialSource};
 pub use spooled_buffer::SpooledBuffer;

@@ -272,7 +272,7 @@ impl FaultyProvider {
 }
 
 /// Returns the last status and body, or status 0 without a response. Follows redirects, with their cookies.
-pub(super) async fn curl(arguments: &[&str]) -> (u16, Vec<u8>) {
+pub(crate) async fn curl(arguments: &[&str]) -> (u16, Vec<u8>) {
     let mut curl = tokio::process::Command::new("curl");
     curl.args(["-sL", "-b", "", "--max-time", "120", "-w", "%{stderr}%{http_code}"]).args(arguments);
     let output = curl.kill_on_drop(true).output().await.unwrap();

@@ -37,8 +37,8 @@ async fn a_backup_under_load_is_consistent() {
         assert_eq!(restored.store.mail(&first.id).await.unwrap().as_ref(), Some(&first));
         let key = async |gateway: &Gateway| gateway.customers.identity(&first.sender).await.unwrap().key_id();
         assert_eq!(key(&restored).await, key(&gateway).await);
-        // A mail, its link, its files and its two tasks were written together. The restore has added a poll.
-        assert_eq!(restored.store.database().backlog(fairpost::now()).await.unwrap().all, 3 * saved.mails);
+        // A mail, its link, its files and its three tasks were written together. The restore has added a poll.
+        assert_eq!(restored.store.database().backlog(fairpost::now()).await.unwrap().all, 4 * saved.mails);
         for mail in restored.store.database().newest_mails(None, 10_000).await.unwrap() {
             assert!(restored.store.delivery_by_exchange(&mail.exchange).await.unwrap().is_some());
             let file = stored_file(&restored, &mail.sealed_file()).await;
@@ -52,7 +52,10 @@ async fn released_data_is_saved_without_being_migrated() {
     let (directory, config) = released_gateway();
     let backup = directory.path().join("backup");
     let saved = Box::pin(save(&config, &backup)).await.unwrap();
-    assert_eq!(saved, BackupSummary { mails: 10, files: 20, unencrypted_mails: 10, missing_files: vec![] });
+    assert_eq!(
+        saved,
+        BackupSummary { mails: 10, files: 20, unencrypted_mails: 10, ..BackupSummary::default() }
+    );
     let source_address = config.database();
     let source = Database::inspect(&source_address).await.unwrap().unwrap();
     assert_eq!(source.schema_version().await.unwrap(), 1);
@@ -124,7 +127,7 @@ async fn a_restore_by_another_tool_needs_a_database_and_loses_a_period() {
     let error = Box::pin(after_restore(&config, Some(fairpost::Timestamp::MAX))).await.unwrap_err();
     assert!(error.to_string().contains("is in the future"), "{error:#}");
     let restored_at = fairpost::now();
-    let lost_period = Box::pin(after_restore(&config, None)).await.unwrap().unwrap();
+    let lost_period = Box::pin(after_restore(&config, None)).await.unwrap().lost_period.unwrap();
     // The database's clock may have only whole seconds.
     assert!(lost_period.ended.plus(fairpost::Span::from_millis(1000)) > restored_at, "{lost_period:?}");
 }
@@ -253,4 +256,73 @@ async fn a_restore_inserts_hundreds_of_rows_or_a_megabyte_at_once() {
     let database = Box::pin(copy_many_rows(&provider, &source, &target, triggers)).await;
     assert_eq!(count(&database, "inserts WHERE target = 'directories'").await, 3);
     assert_eq!(count(&database, "inserts WHERE target = 'secrets'").await, 2);
+}
+
+#[tokio::test]
+async fn a_damaged_file_counts_as_a_missing_one() {
+    let (provider, gateway) = Provider::with_gateway().await;
+    let text = "The lease ends.\r\n".repeat(40_000);
+    let large = format!("From: anna@example.org\r\n\r\n{text}");
+    let large =
+        crate::testing::submit(&gateway, "anna@example.org", "ben@example.net", &large).await.unwrap();
+    let small = gateway.send_to_ben("Lease").await;
+    let backup = provider.folder.path().join("backup");
+    Box::pin(save(&gateway.config, &backup)).await.unwrap();
+    let damages: [fn(&mut Vec<u8>); 4] = [
+        |bytes| _ = bytes.pop(),
+        |bytes| bytes.truncate(30),
+        Vec::clear,
+        |bytes| *bytes.iter_mut().rev().nth(70).unwrap() ^= 1,
+    ];
+    for (number, (name, damage)) in [small.sealed_file(), large.sealed_file(), large.opening_file()]
+        .into_iter()
+        .flat_map(|name| damages.map(|damage| (name.clone(), damage)))
+        .enumerate()
+    {
+        let path = backup.join("files").join(&name);
+        let (intact, mut damaged) = (fs::read(&path).unwrap(), fs::read(&path).unwrap());
+        damage(&mut damaged);
+        fs::write(&path, &damaged).unwrap();
+        let config = provider.config(&format!("data = 'alone-{number}'"));
+        assert_eq!(Box::pin(restore(&config, &backup)).await.unwrap().missing_files, [&*name]);
+        assert!(!config.data.join("files").join(&name).exists());
+
+        // The next backup of a damaged file names it too.
+        fs::write(config.data.join("files").join(&name), &damaged).unwrap();
+        let next_backup = provider.folder.path().join(format!("next-{number}"));
+        assert_eq!(Box::pin(save(&config, &next_backup)).await.unwrap().damaged_files, [&*name]);
+        fs::write(&path, intact).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn backup_and_survivors_repair_each_other() {
+    let (provider, gateway) = Provider::with_gateway().await;
+    let (mail, backup) = (gateway.send_to_ben("Lease").await, provider.folder.path().join("backup"));
+    Box::pin(save(&gateway.config, &backup)).await.unwrap();
+    let names = [mail.sealed_file(), mail.opening_file()];
+    let mut contents = Vec::new();
+    for (directory, name) in [&backup, &gateway.config.data].into_iter().zip(&names) {
+        contents.push(stored_file(&gateway, name).await);
+        File::options().write(true).open(directory.join("files").join(name)).unwrap().set_len(400).unwrap();
+    }
+    let (config, survivors) = (provider.config("data = 'restored'"), Survivors::At(gateway.config.files()));
+    let (summary, _) = Box::pin(restore_with(&config, &backup, &survivors, None)).await.unwrap();
+    assert_eq!(summary, BackupSummary { mails: 1, files: 2, ..BackupSummary::default() });
+    let restored = Gateway::open(config).await.unwrap();
+    assert_eq!([stored_file(&restored, &names[0]).await, stored_file(&restored, &names[1]).await], *contents);
+}
+
+#[tokio::test]
+async fn files_without_a_key_are_copied_and_reported() {
+    let (provider, gateway) = Provider::with_gateway().await;
+    gateway.send_to_ben("Lease").await;
+    let backup = provider.folder.path().join("backup");
+    fs::write(&gateway.config.keys, crate::storage::encryption_at_rest::generate_key().0.as_str()).unwrap();
+    let expected = BackupSummary { mails: 1, files: 2, unchecked_files: 2, ..BackupSummary::default() };
+    assert_eq!(Box::pin(save(&gateway.config, &backup)).await.unwrap(), expected);
+    let config = provider.config("data = 'restored'");
+    fs::remove_file(&config.keys).unwrap();
+    assert_eq!(Box::pin(restore(&config, &backup)).await.unwrap(), expected);
+    assert_eq!(fs::read_dir(config.data.join("files/openings")).unwrap().count(), 1);
 }

@@ -89,7 +89,7 @@ async fn assert_needs_after_restore(config: &Config) {
     for _ in 0..2 {
         assert!(start(config).await.unwrap_err().contains("`fairpost-gateway after-restore`"));
     }
-    assert!(Box::pin(backup::after_restore(config, None)).await.unwrap().is_some());
+    assert!(Box::pin(backup::after_restore(config, None)).await.unwrap().lost_period.is_some());
     start(config).await.unwrap();
 }
 

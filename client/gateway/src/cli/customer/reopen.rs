@@ -5,6 +5,7 @@ use clap::Args;
 use fairpost_gateway::frontends::api::keys::read_owner;
 use fairpost_gateway::model::AddressOrDomain;
 use fairpost_gateway::services::journal::Action;
+use fairpost_gateway::storage::store::records::Act;
 
 use crate::cli::output::print;
 use crate::cli::{ConfigArgs, Exit, block_on, mail};
@@ -37,6 +38,7 @@ impl Reopen {
             }
             Action::new("customer reopen", &domain).record(store.database()).await?;
             store.database().admit_domain(&domain).await?;
+            store.record_act(Act::ReopenAccount { domain: domain.clone() }).await?;
             Ok(format!("{domain} keeps its account: now reload every gateway\n"))
         }))?;
         print(&report)?;

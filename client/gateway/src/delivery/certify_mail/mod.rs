@@ -201,6 +201,7 @@ async fn plan_sealing(
         is_name_dropped: validated.sender_name.is_none(),
         reply_to: validated.reply_to.as_ref().map(Address::to_string),
         sent_by: validated.sent_by.clone(),
+        idempotency_key: validated.idempotency_key.clone(),
         keep_days: gateway.config.setting(&validated.sender, |profile| profile.keep_days),
         ..resolved.options
     };

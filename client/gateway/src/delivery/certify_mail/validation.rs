@@ -26,6 +26,8 @@ pub(super) struct ValidatedMail {
     pub(super) sender: Address,
     /// The id of the API key that submitted it, or the user of a shared mailbox.
     pub(super) sent_by: Option<String>,
+    /// Set only for a request to the API.
+    pub(super) idempotency_key: Option<String>,
     pub(super) recipient: Address,
     pub(super) draft: Draft,
     pub(super) size: u64,
@@ -104,6 +106,7 @@ pub(super) fn validate(
 
     let content_findings = super::content_warnings::find(&mut draft)?;
     let message_id = message_id(&parsed);
+    let idempotency_key = key.clone().filter(|_| requested.api_key.is_some());
     let discriminator = match key {
         Some(key) => format!("key {key}"),
         None if !message_id.is_empty() => String::new(),
@@ -133,6 +136,7 @@ pub(super) fn validate(
         subject: one_line(&fairpost_mime::mime::subject(&bytes)),
         sender,
         sent_by,
+        idempotency_key,
         recipient,
         draft,
         size,

@@ -37,6 +37,7 @@ pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
         TimelineEventKind::Erased => EventKind::ContentErased,
         TimelineEventKind::InvitationLate => EventKind::InvitationLate,
         TimelineEventKind::InvitationUnsent => EventKind::InvitationUnsent,
+        TimelineEventKind::InvitationUnconfirmed => EventKind::InvitationUnconfirmed,
         TimelineEventKind::PageFailed => EventKind::PageFailed,
         TimelineEventKind::MailUnavailable => EventKind::MailUnavailable,
         TimelineEventKind::ChoseToAccept => EventKind::ChoseToAccept,

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::lost_mails;
 use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::{clock, deletion, orphans, received, retention};
+use crate::delivery::{clock, deletion, orphans, received, records, retention};
 use crate::model::custody::Periods;
 use crate::model::retention::Setting;
 use crate::storage::store::custody::Candidates;
@@ -58,8 +58,12 @@ pub(crate) async fn run_cleanup(gateway: &Gateway) -> anyhow::Result<usize> {
         if let Some(now) = now {
             remove_files(&mut steps, now).await;
         }
-        steps.run("recovering received mails", received::recover_lost(gateway)).await;
-        steps.run("telling senders of lost mails", lost_mails::notify_senders(gateway)).await;
+        steps.run("recording acts", store.save_pending_acts()).await;
+        // A mail that is about to be rebuilt must not be reported as lost.
+        if steps.run("rebuilding mails", records::rebuild_late(gateway)).await.is_some() {
+            steps.run("recovering received mails", received::recover_lost(gateway)).await;
+            steps.run("telling senders of lost mails", lost_mails::notify_senders(gateway)).await;
+        }
         if steps.run("encrypting an earlier version's mails", store.encrypt_old()).await > Some(0) {
             tracing::info!("finished encrypting the mails stored by an earlier gateway version");
         }

@@ -23,7 +23,7 @@ use crate::common::metrics;
 use crate::config::MAX_ATTACHED_BYTES;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, RecipientInvitationMail};
-use crate::delivery::{clock, mailing};
+use crate::delivery::{clock, mailing, records};
 use crate::model::custody::{MailFile, Reader};
 use crate::model::{
     Attempt, DeliveryReport, MAX_RESTART_DURATION, Mail, MailAction, Obstacle, Purpose, Stage, TaskOutcome,
@@ -79,7 +79,13 @@ async fn invite(gateway: &Gateway, mail: Mail, mut attempt: Attempt) -> anyhow::
     {
         return Ok(TaskOutcome::Done);
     }
-    let mut message = compose_invitation(gateway, &mail, attempt.is_link_only).await?;
+    // Once the invitation has left, the cluster can decide the mail, so a restore must be able to rebuild it.
+    let (message, recording) = tokio::join!(
+        Box::pin(compose_invitation(gateway, &mail, attempt.is_link_only)),
+        Box::pin(records::save(gateway, &mail.exchange))
+    );
+    let mut message = message?;
+    recording?;
     attempt.is_link_only = message.attachments.is_empty();
     if !is_first_attempt {
         // Servers drop a Message-ID that they have seen.

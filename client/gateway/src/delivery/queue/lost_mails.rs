@@ -1,4 +1,4 @@
-//! Tells the senders of mails that a restore has left with files but without a row (`tests::lost_mails`).
+//! Tells the senders of mails that a restore has left with files but without a row or a record (`tests::lost_mails`).
 //!
 //! The cleanup searches for them for a week after a restore, because the old files may be copied back late. A marker
 //! among the files records that its sender was told, so not even a second restore repeats that.

@@ -11,7 +11,7 @@
 //! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `answer_notices` | tells the recipient that his acceptance counts, or that his answer is incomplete |
 //! | `delays` | tells senders of invitations that have not left after an hour, whatever holds them up |
-//! | `lost_mails` | after a restore, tells senders of the mails that it has lost |
+//! | `lost_mails` | after a restore, tells senders of the mails that have files but no record |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
 //!
 //! Events for programs go to [`webhooks`](crate::services::webhooks).
@@ -57,7 +57,7 @@ use crate::common::concurrently::MAX_JOBS;
 use crate::common::metrics;
 use crate::delivery::clock::ClockWatch;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::{erasure, mailing};
+use crate::delivery::{erasure, mailing, records};
 use crate::model::{
     Attempt, EventTopic, ExchangeAction, Mail, MailAction, MailingAction, Task, TaskKind, TaskOutcome, domain,
 };
@@ -332,6 +332,9 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
             ExchangeAction::Receive => Box::pin(follow_received::follow(gateway, exchange)).await,
             ExchangeAction::CallReceived { topic } => {
                 Box::pin(gateway.webhooks.deliver_received_event(exchange, *topic, now)).await
+            }
+            ExchangeAction::Record => {
+                Box::pin(records::save(gateway, exchange)).await.map(|()| TaskOutcome::Done)
             }
             ExchangeAction::Erase => {
                 Box::pin(erasure::complete(gateway, exchange)).await.map(|()| TaskOutcome::Done)

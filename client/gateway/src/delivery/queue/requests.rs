@@ -49,5 +49,5 @@ pub(crate) async fn withdraw(store: &Store, mail: &Mail, notice: Option<&str>) -
     if let Some(reason) = notice {
         store.set_withdrawal_notice(&mail.id, &sanitized_line(reason, MAX_REASON_CHARS)).await?;
     }
-    store.make_due_now(&MailAction::Withdraw.on(&mail.id)).await
+    store.request_withdrawal(mail, false, notice.is_some()).await
 }

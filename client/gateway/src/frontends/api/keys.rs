@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::model::{AddressOrDomain, ApiKey, KeyPurpose, domain};
 use crate::services::journal::Action;
 use crate::storage::store::gateway_domains::inactive_domain_advice;
+use crate::storage::store::records::Act;
 use crate::storage::store::{self, Database};
 
 /// What the secret of a key begins with, so that scanners for leaked secrets know it.
@@ -72,6 +73,7 @@ pub async fn grant(
     // Before the reload that adds a new customer, this key would pass for a former owner's.
     database.admit_domain(domain).await?;
     database.add_api_key(&key, &hash(&secret)).await?;
+    database.add_act(&Act::IssueSecret { owner: key.owner.to_string(), id: key.id }).await?;
     Ok(secret)
 }
 

@@ -17,6 +17,7 @@ use super::request_digest::RequestDigest;
 use super::{SharedApi, body};
 use crate::model::{ApiKey, Event, KeyPurpose, ReceivedTopic};
 use crate::services::webhooks::signature;
+use crate::storage::store::records::Act;
 use crate::storage::store::webhooks::Endpoint;
 
 const MAX_ENDPOINTS_PER_OWNER: i64 = 16;
@@ -144,6 +145,10 @@ pub(super) async fn add(
             );
             return Err(Problem::new(Code::TooManyWebhooks, detail));
         }
+        api.gateway
+            .store
+            .record_act(Act::IssueSecret { owner: key.owner.to_string(), id: endpoint.id.clone() })
+            .await?;
         let location = Some(format!("/v1/webhooks/{}", endpoint.id));
         ApiResponse::new(StatusCode::CREATED, location, &Webhook::new(&endpoint, Some(secret.to_string())))
     };
@@ -246,6 +251,7 @@ pub(super) async fn roll_secret(
             .endpoints
             .rotate_secret(&id, &encrypted, fairpost::now().plus(SECRET_OVERLAP))
             .await?;
+        gateway.store.record_act(Act::IssueSecret { owner: key.owner.to_string(), id: id.clone() }).await?;
         ApiResponse::new(StatusCode::OK, None, &Webhook::new(&endpoint, Some(secret.to_string())))
     };
     run_idempotently(gateway, &key, &headers, &RequestDigest::exact(format!("roll {id}")), work).await
@@ -278,7 +284,11 @@ pub(super) async fn remove(
 ) -> Result<StatusCode, Problem> {
     find_owned_endpoint(&api, &key, &id).await?;
     let is_removed = api.gateway.webhooks.endpoints.remove(&key.owner, &id).await?;
-    if is_removed { Ok(StatusCode::NO_CONTENT) } else { Err(unknown_endpoint(&id)) }
+    if !is_removed {
+        return Err(unknown_endpoint(&id));
+    }
+    api.gateway.store.record_act(Act::RemoveWebhook { id }).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 fn unknown_endpoint(id: &str) -> Problem {

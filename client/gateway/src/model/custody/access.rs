@@ -3,7 +3,7 @@
 use fairpost::{Protocol, Verdict};
 
 use super::Item::{File, Rows};
-use super::MailFile::{Certificate, Evidence, Header, Opening, Proof, Sealed};
+use super::MailFile::{Certificate, Evidence, Header, Opening, Proof, Record, Sealed};
 use super::MailRows::{
     Copies, Details, Events, History, Link, MailingRow, ReceivedEntry, ReceivedLetter, Reports, SentRecord,
 };
@@ -40,7 +40,7 @@ impl Custody {
             File(Certificate) => has_content || self.orphan.is_some() && !self.is_erased,
             File(Evidence) => has_record || self.orphan.is_some(),
             File(Proof) | Rows(Events | Reports | SentRecord | History) => has_record,
-            File(Header) | Rows(Link | ReceivedLetter | ReceivedEntry) => false,
+            File(Header | Record) | Rows(Link | ReceivedLetter | ReceivedEntry) => false,
         }
     }
 
@@ -50,7 +50,7 @@ impl Custody {
             File(Sealed) => self.verdict().is_none(),
             File(Evidence) | Rows(History) => self.verdict().is_some() && !self.is_accepted(),
             Rows(Link) => true,
-            File(Opening | Certificate | Proof | Header)
+            File(Opening | Certificate | Proof | Header | Record)
             | Rows(ReceivedLetter | ReceivedEntry)
             | Rows(Details | MailingRow | Copies | Events | Reports | SentRecord) => false,
         }
@@ -69,9 +69,8 @@ impl Custody {
             File(Evidence) | Rows(History) => has_passed_guard || !evidence_opens_letter,
             Rows(Link) => self.page.is_some() && !self.is_erased,
             Rows(ReceivedEntry) => self.received.is_some(),
-            File(Opening | Header) | Rows(Details | MailingRow | Copies | Events | Reports | SentRecord) => {
-                false
-            }
+            File(Opening | Header | Record)
+            | Rows(Details | MailingRow | Copies | Events | Reports | SentRecord) => false,
         }
     }
 }

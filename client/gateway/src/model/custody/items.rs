@@ -23,6 +23,8 @@ listed_enum! {
     /// A file that is named after a mail's exchange. Those that best identify their mail come last, and so are deleted
     /// last: an interrupted deletion of files without a row can then be repeated.
     MailFile {
+        /// A copy of the mail's rows, from which a restore rebuilds it.
+        Record,
         /// The letter in plain text, with the salt of its commitment.
         Opening,
         /// The delivery certificate with the letter: the sealed mail if that was accepted, and else the opening.
@@ -83,6 +85,7 @@ impl From<MailRows> for Item {
 impl MailFile {
     pub(crate) const fn directory(self) -> &'static str {
         match self {
+            Self::Record => "records",
             Self::Opening => "openings",
             Self::Certificate => "certificates",
             Self::Evidence => "evidence",

@@ -3,7 +3,7 @@
 use fairpost::Timestamp;
 
 use super::Item::{File, Rows};
-use super::MailFile::{Certificate, Evidence, Header, Opening, Proof, Sealed};
+use super::MailFile::{Certificate, Evidence, Header, Opening, Proof, Record, Sealed};
 use super::MailRows::{
     Copies, Details, Events, History, Link, MailingRow, ReceivedEntry, ReceivedLetter, Reports, SentRecord,
 };
@@ -156,7 +156,7 @@ impl Custody {
             self.sent.is_some() || self.received.as_ref().is_some_and(|entry| entry.verdict.is_some());
         match file {
             _ if !self.is_stored(file) && !self.is_held => Backup::Skip,
-            Header => Backup::Skip,
+            Header | Record => Backup::Skip,
             Proof | Certificate | Evidence if is_open => Backup::Skip,
             Sealed if has_letter && !self.is_erased => Backup::Required,
             Proof if has_proof => Backup::Required,
@@ -191,7 +191,7 @@ impl Custody {
             // An erasure leaves these two, so that a program which polls late still learns the outcome.
             Rows(Events) => content_end.only_if(!sent.is_account_closed),
             Rows(Reports) => content_end,
-            File(Proof | Evidence) | Rows(SentRecord | History) => {
+            File(Proof | Evidence | Record) | Rows(SentRecord | History) => {
                 sent.postpone(sent.content_term().evidence_end(periods))
             }
             Rows(ReceivedLetter | ReceivedEntry) => Until::Deleted,
@@ -215,7 +215,7 @@ impl Custody {
             File(Sealed | Certificate) | Rows(Link) => letter,
             Rows(ReceivedLetter) => claim,
             Rows(ReceivedEntry) => entry_end,
-            File(Proof | Evidence) | Rows(History) => entry_end.max(letter),
+            File(Proof | Evidence | Record) | Rows(History) => entry_end.max(letter),
             File(Opening | Header) | Rows(Details | MailingRow | Copies | Events | Reports | SentRecord) => {
                 Until::Deleted
             }
@@ -227,7 +227,7 @@ impl Custody {
     fn orphan_keeps(&self, item: Item, periods: Periods) -> Until {
         let Some(term) = self.orphan else { return Until::Deleted };
         match item {
-            File(Opening | Sealed | Header | Certificate) => {
+            File(Opening | Sealed | Header | Certificate | Record) => {
                 term.end(periods.content).only_if(!self.is_erased)
             }
             File(Proof | Evidence) | Rows(History) => Until::Indefinite,

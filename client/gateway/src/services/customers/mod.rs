@@ -270,7 +270,7 @@ impl Customers {
     /// Stores this identity, unless its address already has one.
     pub(crate) async fn store_if_absent(&self, identity: &Identity) -> anyhow::Result<()> {
         let now = fairpost::now();
-        Ok(self.store.add_customer(&self.customer_row(identity, now, now)?).await.map(drop)?)
+        self.store.add_customer(&self.customer_row(identity, now, now)?).await.map(drop)
     }
 
     /// Gives a customer new keys, and returns the retired identity; `None` if the customer has no identity.
@@ -296,7 +296,7 @@ impl Customers {
         if self.clusters.is_revoked(&new_identity).await == Some(true) {
             return Err(CaRevokedError.into());
         }
-        Ok(self.store.update_customer(&self.customer_row(&new_identity, now, now)?, customer, true).await?)
+        self.store.update_customer(&self.customer_row(&new_identity, now, now)?, customer, true).await
     }
 
     /// All customers by address, each with whether a cluster has revoked the certificate, if that is known.

@@ -3,8 +3,9 @@
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Seek as _};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use anyhow::Context as _;
 use fairpost::internal::secret_file::OutputPath;
@@ -12,6 +13,7 @@ use fairpost_common::directories::sync_directory;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open};
 
 use super::SpooledBuffer;
+use crate::common::loopback_and_user::current_uid;
 
 #[derive(Clone, Debug)]
 pub(super) struct LocalDirectory(pub(super) PathBuf);
@@ -39,6 +41,7 @@ impl LocalDirectory {
             content.rewind()?;
             OutputPath::find(&path)?.write(|file| io::copy(&mut content, file).map(|_| ()))?;
         }
+        self.give_to_owner(&path)?;
         // The file's content is synced already. Sync its directory entry too.
         sync_directory(parent)?;
         Ok(())
@@ -72,12 +75,24 @@ impl LocalDirectory {
         }
     }
 
+    /// Keeps what a command has written as root readable for the gateway's user, who owns this directory.
+    fn give_to_owner(&self, path: &Path) -> io::Result<()> {
+        static IS_ROOT: LazyLock<bool> = LazyLock::new(|| current_uid() == Some(0));
+        if *IS_ROOT
+            && let Some(directory) = Some(fs::metadata(&self.0)?).filter(|directory| directory.uid() != 0)
+        {
+            lchown(path, Some(directory.uid()), Some(directory.gid()))?;
+        }
+        Ok(())
+    }
+
     /// Creates a directory at or below this one with mode 0700, and syncs its ancestors.
     pub(super) fn create_directory(&self, directory: &Path) -> io::Result<()> {
         if directory.is_dir() {
             return Ok(());
         }
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        self.give_to_owner(directory)?;
         let ancestors_within_root =
             directory.ancestors().skip(1).take_while(|ancestor| ancestor.starts_with(&self.0));
         ancestors_within_root.chain(self.0.parent()).try_for_each(|ancestor| {

@@ -20,11 +20,21 @@ pub(crate) type EncryptingWriter = age::stream::StreamWriter<SpooledBuffer>;
 pub(crate) struct EncryptedFiles {
     files: Files,
     cipher: StorageCipher,
+    is_frozen: bool,
 }
 
 impl EncryptedFiles {
     pub(crate) const fn new(files: Files, cipher: StorageCipher) -> Self {
-        Self { files, cipher }
+        Self { files, cipher, is_frozen: false }
+    }
+
+    /// The same files, for which writing and removing do nothing.
+    pub(crate) fn frozen(&self) -> Self {
+        Self { is_frozen: true, ..self.clone() }
+    }
+
+    pub(crate) const fn is_frozen(&self) -> bool {
+        self.is_frozen
     }
 
     /// Encrypts a file, and stores it as [`Files::put`] does.
@@ -33,6 +43,9 @@ impl EncryptedFiles {
     ///
     /// When it can't be written.
     pub(crate) async fn put(&self, name: &str, content: impl Into<SpooledBuffer>) -> anyhow::Result<()> {
+        if self.is_frozen {
+            return Ok(());
+        }
         let (files, mut content) = (self.clone(), content.into());
         let encrypt = move || {
             let mut writer = files.writer(content.size()?)?;
@@ -160,7 +173,7 @@ impl EncryptedFiles {
     ///
     /// When it can't be removed.
     pub(crate) async fn remove(&self, name: &str) -> anyhow::Result<()> {
-        self.files.remove(name).await
+        if self.is_frozen { Ok(()) } else { self.files.remove(name).await }
     }
 
     /// See [`Files::written_at`].
@@ -188,7 +201,7 @@ fn is_transient(error: &anyhow::Error) -> bool {
     })
 }
 
-fn is_encrypted(stored_file: &mut SpooledBuffer) -> io::Result<bool> {
+pub(super) fn is_encrypted(stored_file: &mut SpooledBuffer) -> io::Result<bool> {
     let mut start = Vec::new();
     stored_file.take(encryption_at_rest::MAGIC.len() as u64).read_to_end(&mut start)?;
     stored_file.rewind()?;
@@ -196,7 +209,7 @@ fn is_encrypted(stored_file: &mut SpooledBuffer) -> io::Result<bool> {
 }
 
 /// Whether a file is encrypted, or begins like one that 0.1.0-2 wrote: a sealed mail, a PDF, or a proof's CBOR map.
-fn has_known_magic(stored_file: &mut SpooledBuffer) -> bool {
+pub(super) fn has_known_magic(stored_file: &mut SpooledBuffer) -> bool {
     let mut start = [0; encryption_at_rest::MAGIC.len()];
     stored_file.read_exact(&mut start).and_then(|()| stored_file.rewind()).is_ok()
         && (matches!(start, [0xa0..=0xb7, 0, ..])

@@ -9,6 +9,7 @@ use sqlx::Row as _;
 
 use super::custody::Candidates;
 use super::purge::Occasion;
+use super::records::Act;
 use super::{Database, Result, Store, millis, read_count, time, withdrawals};
 use crate::model::Mail;
 
@@ -172,8 +173,20 @@ impl Store {
     pub async fn close_account_at(&self, domain: &str, at: Option<Timestamp>) -> anyhow::Result<()> {
         self.database.expect_known_schema().await?;
         let closed_at = self.closing_time(domain, at).await?;
-        let now = self.database.earliest_now().await?;
+        Box::pin(self.close_account_as_of(domain, closed_at, at.is_some())).await
+    }
+
+    /// `is_backdated` is whether a next owner may have used the domain since `closed_at`.
+    pub(super) async fn close_account_as_of(
+        &self,
+        domain: &str,
+        closed_at: Timestamp,
+        is_backdated: bool,
+    ) -> anyhow::Result<()> {
+        let (at, now) = (is_backdated.then_some(closed_at), self.database.earliest_now().await?);
         self.execute_all(&self.closing_statements(closed_at, at, now), domain).await?;
+        let act = Act::CloseAccount { domain: domain.to_owned(), closed: millis(closed_at), is_backdated };
+        Box::pin(self.record_act(act)).await?;
         // Mails are dated in whole seconds. Wait for the next second, so that a new owner's mail is dated after this.
         let wait_millis = (closed_at.millis() / 1000 * 1000 + 1000).saturating_sub(now.millis());
         tokio::time::sleep(std::time::Duration::from_millis(wait_millis)).await;
@@ -275,7 +288,7 @@ impl Database {
     }
 
     /// The periods of a domain's owners, the newest first.
-    async fn ownership_periods(&self, domain: &str) -> Result<Vec<Tenure>> {
+    pub(super) async fn ownership_periods(&self, domain: &str) -> Result<Vec<Tenure>> {
         let query =
             sqlx::query("SELECT closed FROM closed_accounts WHERE closed_domain = $1 ORDER BY closed DESC");
         let (mut periods, mut period_end) = (Vec::new(), None);

@@ -57,7 +57,11 @@ impl Store {
     }
 
     /// Adds a customer. Returns `false`, and changes nothing, if the address has an identity in any spelling.
-    pub(crate) async fn add_customer(&self, customer: &Customer) -> sqlx::Result<bool> {
+    pub(crate) async fn add_customer(&self, customer: &Customer) -> anyhow::Result<bool> {
+        Box::pin(self.with_identity_record(customer, self.insert_customer(customer))).await
+    }
+
+    pub(super) async fn insert_customer(&self, customer: &Customer) -> sqlx::Result<bool> {
         let query = "INSERT INTO customers (address, identity, renewed, ends, created, hash) \
                      SELECT $1, $2, $3, $4, $5, $6 WHERE NOT EXISTS (SELECT 1 FROM customers WHERE hash = $6) \
                      ON CONFLICT DO NOTHING";
@@ -71,6 +75,20 @@ impl Store {
     /// Stores `customer` in place of `previous`, whose identity is kept as a retired one if `is_replaced`. Returns
     /// `false`, and changes nothing, after a concurrent change.
     pub(crate) async fn update_customer(
+        &self,
+        customer: &Customer,
+        previous: &Customer,
+        is_replaced: bool,
+    ) -> anyhow::Result<bool> {
+        let update = self.replace_customer(customer, previous, is_replaced);
+        if is_replaced {
+            Box::pin(self.with_identity_record(customer, update)).await
+        } else {
+            Ok(update.await?)
+        }
+    }
+
+    pub(super) async fn replace_customer(
         &self,
         customer: &Customer,
         previous: &Customer,

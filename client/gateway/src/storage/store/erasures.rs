@@ -3,14 +3,20 @@
 use fairpost::Timestamp;
 
 use super::purge::{keyed, link_deletions};
+use super::records::{Act, MailingRowId};
 use super::{Result, Store, evidence, millis, tasks};
 use crate::model::{Exchange, ExchangeAction, TimelineEventKind};
 
 impl Store {
     /// Ends the link, states the erasure in the timeline, and queues its repetition, in one transaction. It changes
     /// nothing if the mail is erased already.
-    pub(crate) async fn record_erasure(&self, exchange: &Exchange, repeat_at: Timestamp) -> Result<()> {
-        let (exchange, now) = (exchange.to_owned(), fairpost::now());
+    pub(crate) async fn record_erasure(
+        &self,
+        exchange: &Exchange,
+        now: Timestamp,
+        repeat_at: Timestamp,
+    ) -> Result<()> {
+        let exchange = exchange.to_owned();
         let change = self.database.transact(move |connection| {
             Box::pin(async move {
                 let insert = "INSERT INTO erasures (exchange, erased) VALUES ($1, $2) ON CONFLICT DO NOTHING";
@@ -30,5 +36,12 @@ impl Store {
             })
         });
         change.await
+    }
+
+    /// Has a restore repeat the erasure. Call it before the mail loses its place in its mailing.
+    pub(crate) async fn record_erasure_act(&self, exchange: &Exchange, keeps_reference: bool) -> Result<()> {
+        let place = self.mail_by_exchange(exchange).await?.and_then(|mail| mail.options.mailing);
+        let row = place.map(|place| MailingRowId { mailing: place.mailing, number: place.number });
+        self.record_act(Act::Erase { exchange: exchange.clone(), keeps_reference, row }).await
     }
 }

@@ -6,7 +6,7 @@ use super::custody::TABLES_OF_MAILS;
 use super::{Database, Result, Store};
 use crate::common::concurrently;
 use crate::model::Exchange;
-use crate::model::custody::{Backup, MailFile};
+use crate::model::custody::{Backup, Custody, MailFile};
 
 /// How many mails' files are listed per page.
 const PAGE_SIZE: i64 = 512;
@@ -17,6 +17,8 @@ pub(crate) struct FileReference {
     pub(crate) exchange: Exchange,
     /// Whether the mail is damaged without it.
     pub(crate) is_required: bool,
+    /// Whether it has been erased, and is listed only because of a later hold.
+    pub(crate) is_erased: bool,
 }
 
 impl FileReference {
@@ -48,10 +50,26 @@ impl Database {
                     Backup::IfPresent => false,
                     Backup::Required => true,
                 };
-                files.push(FileReference { kind, exchange: exchange.clone(), is_required });
+                let is_erased = custody.is_erased && !custody.is_stored(kind);
+                files.push(FileReference { kind, exchange: exchange.clone(), is_required, is_erased });
             }
         }
         Ok(Some(files))
+    }
+
+    /// Of these entries in a directory, the files that are worth keeping although no backup has them.
+    pub(crate) async fn files_beyond_backup(
+        &self,
+        kind: MailFile,
+        entries: Vec<String>,
+    ) -> anyhow::Result<Vec<String>> {
+        let exchanges: Vec<_> = entries.iter().filter_map(|entry| kind.exchange_of(entry)).collect();
+        let mut custodies = self.custodies(&exchanges).await?;
+        custodies.retain(|(_, custody)| match custody {
+            Custody { sent: None, page: None, received: None, .. } => true,
+            _ => custody.backup(kind) == Backup::Skip && custody.is_stored(kind),
+        });
+        Ok(custodies.iter().map(|(exchange, _)| kind.name(exchange)).collect())
     }
 
     /// Whether a file that was required still is: its mail may have been archived or removed since.

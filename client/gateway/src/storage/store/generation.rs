@@ -11,7 +11,8 @@ use futures::future::ok;
 use sqlx::{Executor as _, Row as _};
 
 use super::probe::WRITE_PROBE;
-use super::{Database, Result, Store, time};
+use super::{Database, Result, Store, records, time};
+use crate::model::custody::MailFile;
 use crate::storage::files::{Files, probe_name, probe_period};
 
 const DIRECTORY: &str = "generations";
@@ -128,6 +129,20 @@ impl Database {
 impl Files {
     pub(crate) async fn newest_generation(&self) -> anyhow::Result<Option<i64>> {
         Ok(parse_generations(self.list_where(DIRECTORY, ok).await?).into_iter().max())
+    }
+
+    /// Whether a gateway has written to these files. What a restore has copied from a backup does not count.
+    pub(crate) async fn were_used_by_gateway(&self) -> anyhow::Result<bool> {
+        let first = |names: Vec<String>| ok(names.into_iter().take(1).collect());
+        for directory in records::DIRECTORIES.into_iter().chain([MailFile::Record.directory()]) {
+            if !Box::pin(self.list_where(directory, first)).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        // Releases before 0.10.0 have left only their marker and their probes.
+        let markers =
+            |names: Vec<String>| ok(names.into_iter().filter(|name| name.starts_with("store")).collect());
+        Ok(!Box::pin(self.list_where(MailFile::Sealed.directory(), markers)).await?.is_empty())
     }
 
     /// Whether a gateway has probed these files in the ten minutes before `now`. It may also say so a little longer.

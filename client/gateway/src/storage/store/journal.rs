@@ -106,9 +106,14 @@ impl Database {
 }
 
 impl Store {
-    /// The journal is kept for longer than the evidence.
-    pub(crate) async fn remove_old_journal_entries(&self, evidence_days: u32, now: Timestamp) -> Result<()> {
+    /// The journal and the acts are kept for longer than the evidence.
+    pub(crate) async fn remove_old_journal_entries(
+        &self,
+        evidence_days: u32,
+        now: Timestamp,
+    ) -> anyhow::Result<()> {
         let cutoff = days_before(now, evidence_days.saturating_add(EXTRA_RETENTION_DAYS));
-        self.remove_in_batches(TABLE, "id", "happened < $1", cutoff).await
+        self.remove_in_batches(TABLE, "id", "happened < $1", cutoff).await?;
+        self.remove_acts_before(cutoff).await
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fairpost::Timestamp;
+use fairpost::{Span, Timestamp};
 use sha2::{Digest as _, Sha256};
 use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
@@ -16,9 +16,12 @@ use super::{
 };
 use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::{
-    Exchange, Mail, MailAction, MailForPickup, MailId, MailOptions, SecondFactor, Stage, Task,
-    TimelineEventKind, domain,
+    Exchange, ExchangeAction, Mail, MailAction, MailForPickup, MailId, MailOptions, SecondFactor, Stage,
+    Task, TimelineEventKind, domain,
 };
+
+/// The invitation's task writes a mail's first record. If that task has to wait for longer than this, another one does.
+const RECORD_DELAY: Span = Span::from_seconds(2);
 
 /// Why a mail's rows could not be added.
 #[derive(Debug)]
@@ -81,14 +84,16 @@ impl Store {
                 let is_new = super::mailings::claim_row(connection, &mail).await?
                     && insert(connection, &mail, subject, options).await?;
                 if is_new {
+                    let now = fairpost::now();
+                    let mut scheduled_tasks: Vec<_> = tasks.into_iter().map(|task| (task, now)).collect();
                     if let Some(header) = header {
                         header.execute(&mut *connection).await?;
+                        scheduled_tasks
+                            .push((ExchangeAction::Record.on(&mail.exchange), now.plus(RECORD_DELAY)));
                     }
                     if let Some(delivery) = delivery {
                         mails_for_pickup::insert(connection, &delivery).await?;
                     }
-                    let now = fairpost::now();
-                    let mut scheduled_tasks: Vec<_> = tasks.into_iter().map(|task| (task, now)).collect();
                     for (number, delay) in mail.options.reminders.iter().enumerate() {
                         let remind = MailAction::Remind { number }.on(&mail.id);
                         scheduled_tasks.push((remind, mail.created.plus(delay.span())));

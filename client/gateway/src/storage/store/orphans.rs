@@ -1,5 +1,5 @@
-//! Files without a row. A submission that was interrupted leaves them, and so does a restore that has lost a mail.
-//! Nothing tells the two apart, so they are kept like a mail's (`queue::tests::orphans`).
+//! Files without a row. A submission that was interrupted leaves them, and so does a restore, for a mail that has no
+//! record. Nothing tells the two apart, so they are kept like a mail's (`queue::tests::orphans`).
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom};
@@ -23,8 +23,9 @@ use crate::model::{AddressOrDomain, Exchange, Mail};
 use crate::storage::files::SpooledBuffer;
 
 /// The files that can have a letter. Unlike the evidence, these don't pile up for years.
-const CONTENT_FILES: [MailFile; 4] =
-    [MailFile::Opening, MailFile::Certificate, MailFile::Header, MailFile::Sealed];
+const CONTENT_FILES: [MailFile; 5] =
+    [MailFile::Record, MailFile::Opening, MailFile::Certificate, MailFile::Header, MailFile::Sealed];
+pub(crate) const NOTIFIED_DIRECTORY: &str = "notified";
 /// No letter's header is longer.
 const MAX_HEADER_BYTES: u64 = 1 << 20;
 
@@ -45,7 +46,7 @@ pub struct Orphan {
 impl Orphan {
     /// The file that records that the sender has been told of the loss. It outlives an erasure, so it names no mail.
     pub(crate) fn notified_marker(&self) -> String {
-        format!("notified/{}", hex::encode(Sha256::digest(self.exchange.as_str())))
+        format!("{NOTIFIED_DIRECTORY}/{}", hex::encode(Sha256::digest(self.exchange.as_str())))
     }
 }
 
@@ -228,7 +229,7 @@ impl Store {
         Ok(exchanges.into_iter().filter(|exchange| !known_exchanges.contains(exchange)).collect())
     }
 
-    async fn known_exchanges(&self, exchanges: &[Exchange]) -> sqlx::Result<HashSet<Exchange>> {
+    pub(super) async fn known_exchanges(&self, exchanges: &[Exchange]) -> sqlx::Result<HashSet<Exchange>> {
         if exchanges.is_empty() {
             return Ok(HashSet::new());
         }
@@ -251,6 +252,7 @@ fn identify(orphan: Orphan, kind: MailFile, mut file: SpooledBuffer) -> Option<O
         MailFile::Certificate | MailFile::Evidence => {
             terms_of_proof(&delivery_certificate::read(file).ok()??.proof)?
         }
+        MailFile::Record => return None,
         MailFile::Opening => {
             file.take(MAX_HEADER_BYTES).read_to_end(&mut bytes).ok()?;
             let letter =

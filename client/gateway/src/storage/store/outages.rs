@@ -9,6 +9,7 @@ use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
 use super::database::{POSTGRES_NOW, Query, database_now};
+use super::records::Act;
 use super::{Result, Store, millis, read_count, time};
 use crate::model::{Exchange, MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord, TaskKind};
 
@@ -29,6 +30,9 @@ impl Store {
         let mut transaction = self.database.begin().await?;
         let reissued_count = record_outage(&mut transaction, &new_record).await?;
         transaction.commit().await?;
+        let Outage { began, ended, reason } = new_record.outage;
+        Box::pin(self.record_act(Act::AddOutage { began: millis(began), ended: millis(ended), reason }))
+            .await?;
         Ok(reissued_count)
     }
 
@@ -100,7 +104,7 @@ impl Store {
         let mark = query_with_period(&old_record, mark)
             .bind(&old_record.outage.reason)
             .bind(millis(now))
-            .bind(correction_reason);
+            .bind(&correction_reason);
         ensure!(
             mark.execute(&mut *transaction).await?.rows_affected() > 0,
             "the record has been corrected before: correct its successor, or use `outage add`"
@@ -114,7 +118,14 @@ impl Store {
         if is_dry_run {
             transaction.rollback().await?
         } else {
-            transaction.commit().await?
+            transaction.commit().await?;
+            let act = Act::CorrectOutage {
+                id: id.to_owned(),
+                period: period.map(|(began, ended)| (millis(began), millis(ended))),
+                outage_reason: old_record.outage.reason,
+                reason: correction_reason,
+            };
+            Box::pin(self.record_act(act)).await?;
         }
         Ok(reissued_count)
     }

@@ -1,5 +1,7 @@
 //! Erases what the gateway keeps about one customer, or about a domain whose account is closed.
 
+use std::collections::HashSet;
+
 use fairpost::Address;
 use serde::Serialize;
 use sqlx::AssertSqlSafe;
@@ -10,7 +12,8 @@ use super::custody::Candidates;
 use super::disabled_links::is_answerable_sql;
 use super::purge::{Occasion, all_keyed};
 use super::received::is_received_by_sql;
-use super::{Result, Store, read_count, usage};
+use super::records::Act;
+use super::{Result, Store, millis, read_count, usage};
 use crate::common::concurrently;
 use crate::model::custody::{Custody, MailFile, Reader};
 use crate::model::mail_state::{IS_UNDECIDABLE, LACKS_VERDICT};
@@ -322,6 +325,14 @@ impl Store {
         )
         .await?;
         let (retired_identities, hash) = scope.retired_identities_sql();
+        let select_hashes = format!("SELECT DISTINCT hash FROM {retired_identities}");
+        let rows = self
+            .database
+            .fetch_with_scan_timeout(sqlx::query(AssertSqlSafe(select_hashes)).bind(&hash))
+            .await?;
+        let mut hashes = rows.iter().map(|row| row.try_get("hash")).collect::<Result<HashSet<String>>>()?;
+        hashes.extend(scope.active_address().map(address_hash));
+        self.remove_identity_records(&hashes, ownership_period).await?;
         let mut deletions = vec![format!("DELETE FROM {retired_identities}")];
         if scope.active_address().is_some() {
             let active_user_deletions = [
@@ -332,6 +343,8 @@ impl Store {
             deletions.extend(active_user_deletions.map(str::to_owned));
         }
         self.execute_all(&deletions, &hash).await?;
+        let (from, closed) = (millis(ownership_period.from), ownership_period.closed.map(millis));
+        Box::pin(self.record_act(Act::RemoveCustomer { users: users.to_string(), from, closed })).await?;
         anyhow::ensure!(
             self.database.checkpoint().await?,
             "the data was deleted, but a backup or another reader keeps copies in gateway.db-wal: repeat this command"

@@ -14,6 +14,7 @@ use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
 use super::database::Query;
+use super::records::Act;
 use super::{Database, Result, Store, address, millis, read_count, time};
 use crate::common::concurrently;
 pub(crate) use crate::model::mailing::StoredFile as DraftFile;
@@ -215,6 +216,7 @@ impl Store {
     pub(crate) async fn close_draft(&self, id: &str) -> anyhow::Result<()> {
         let update = sqlx::query("UPDATE portal_drafts SET sent = 1, fields = $2 WHERE id = $1").bind(id);
         self.database.execute(update.bind(self.encrypt_json(&Fields::default())?)).await?;
+        Box::pin(self.record_act(Act::SendDraft { draft: id.to_owned(), mailing: None })).await?;
         self.remove_draft_files_by("draft", id).await
     }
 

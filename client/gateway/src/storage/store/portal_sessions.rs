@@ -4,6 +4,7 @@ use fairpost::{Address, Timestamp};
 use sqlx::Row as _;
 
 use super::database::Query;
+use super::records::Act;
 use super::{Result, Store, address, millis, time};
 use crate::model::{AddressOrDomain, address_hash, domain};
 
@@ -114,6 +115,8 @@ impl Store {
     pub async fn unlink_portal_accounts(&self, users: &AddressOrDomain) -> Result<u64> {
         let delete = "DELETE FROM portal_accounts WHERE address = $1 \
                       OR substr(address, length(address) - length($1)) = '@' || $1";
-        self.database.execute(sqlx::query(delete).bind(users.to_string().to_ascii_lowercase())).await
+        let count =
+            self.database.execute(sqlx::query(delete).bind(users.to_string().to_ascii_lowercase())).await?;
+        Box::pin(self.record_act(Act::UnlinkAccounts { users: users.to_string() })).await.map(|()| count)
     }
 }

@@ -13,6 +13,15 @@ use crate::model::custody::{Custody, Item, MailFile, MailRows, Periods};
 use crate::model::{EventTopic, Exchange, Mail, MailOptions, ReceivedTopic, Stage};
 use crate::storage::certificates;
 
+/// The rows whose end changes a mail's record. The others end with one of them.
+const RECORDED_ROWS: [MailRows; 5] = [
+    MailRows::Link,
+    MailRows::Details,
+    MailRows::SentRecord,
+    MailRows::ReceivedLetter,
+    MailRows::ReceivedEntry,
+];
+
 /// Why a mail is purged. `keeps_reference` preserves the fields by which an archived mail is searched.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Occasion {
@@ -62,6 +71,17 @@ impl Store {
             Some(_) if !custody.is_held => self.mail_by_exchange(exchange).await?,
             _ => None,
         };
+        // The record goes first and is written again last, so that an interruption leaves none with deleted content.
+        let changes_rows = match occasion {
+            Occasion::Retention { .. } => {
+                RECORDED_ROWS.into_iter().any(|rows| custody.is_stored(rows) && deletes(rows))
+            }
+            _ => !custody.is_held,
+        };
+        let rewrites_record = changes_rows && occasion.spares(&custody, MailFile::Record);
+        if rewrites_record {
+            self.files.remove(&MailFile::Record.name(exchange)).await?;
+        }
         let mut statements = Vec::new();
         if self.purge_files(exchange, &custody, occasion).await? && mail.is_some() {
             statements.push(keyed("UPDATE mails SET opening_expires = 0 WHERE exchange = $1", exchange));
@@ -78,6 +98,9 @@ impl Store {
             statements.extend(deletions(rows, exchange, &custody, mail.as_ref()));
         }
         self.execute_queries(statements).await?;
+        if rewrites_record {
+            Box::pin(self.save_record(exchange)).await?;
+        }
         let loses = |is_archived: Option<bool>, content, record| {
             usize::from(
                 is_archived.is_some_and(|is_archived| deletes(record) || deletes(content) && !is_archived),

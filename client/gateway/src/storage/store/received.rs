@@ -66,6 +66,7 @@ impl Store {
         let change = self.database.transact(|connection| {
             Box::pin(async move {
                 if update.execute(&mut *connection).await?.rows_affected() > 0 {
+                    tasks::schedule_record(connection, &exchange).await?;
                     queue_call(connection, exchange, ReceivedTopic::Ended).await?;
                 }
                 Ok(())
@@ -178,7 +179,11 @@ pub(super) fn is_received_by_sql(owner: &AddressOrDomain, tenure: Tenure) -> Str
 }
 
 /// Queues the event, if the recipient or his domain has any webhook.
-async fn queue_call(connection: &mut AnyConnection, exchange: Exchange, topic: ReceivedTopic) -> Result<()> {
+pub(super) async fn queue_call(
+    connection: &mut AnyConnection,
+    exchange: Exchange,
+    topic: ReceivedTopic,
+) -> Result<()> {
     let insert = "INSERT INTO tasks (name, due, tries) SELECT $2, $3, 0 FROM received_mails WHERE exchange = $1 \
                   AND EXISTS (SELECT 1 FROM api_webhooks WHERE lower(owner) IN (lower(recipient), domain)) \
                   ON CONFLICT DO NOTHING";

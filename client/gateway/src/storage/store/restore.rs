@@ -86,6 +86,12 @@ impl Database {
         rows.iter().map(|row| Ok((time(row.try_get("began")?), time(row.try_get("recorded")?)))).collect()
     }
 
+    /// From when on the recent restores may have lost something. A fact gets its time before its row, so that is a
+    /// little before the earliest of their backups.
+    pub(crate) async fn recent_loss_start(&self) -> Result<Option<Timestamp>> {
+        Ok(self.recently_lost_periods().await?.into_iter().map(|(began, _)| before_backup(began)).min())
+    }
+
     /// The last heartbeat, or else the newest mail's time: gateways before 0.4.0 or without pickup pages have none.
     pub(crate) async fn last_alive_at(&self) -> Result<Option<Timestamp>> {
         if let Some(heartbeat) = self.last_heartbeat().await? {
@@ -95,6 +101,11 @@ impl Database {
             sqlx::query("SELECT created FROM mails WHERE archived = 0 ORDER BY created DESC LIMIT 1");
         self.fetch_optional(newest).await?.map(|row| row.try_get("created").map(time)).transpose()
     }
+}
+
+/// The earliest time of a record or an act that a backup of this time can lack.
+pub(crate) fn before_backup(backup_at: Timestamp) -> Timestamp {
+    time(millis(backup_at) - millis(Timestamp::EPOCH.plus(MAX_RESTART_DURATION)))
 }
 
 /// The period whose records a restore has lost; `None` if the backup was taken after the service had stopped.

@@ -543,6 +543,13 @@ CREATE TABLE journal (
 CREATE INDEX journal_by_time ON journal (happened);
 CREATE INDEX journal_unlogged ON journal (happened) WHERE logged = 0;
 
+-- An act that this database has, such as an erasure. A restore repeats those that have only a file: see records/.
+CREATE TABLE acts (
+    name TEXT PRIMARY KEY, -- Its time, and a random id.
+    pending TEXT -- The `Act` as JSON, until its file is written.
+);
+CREATE INDEX acts_pending ON acts (name) WHERE pending IS NOT NULL;
+
 -- A retention setting's value in force, and a scheduled reduction.
 CREATE TABLE retention (
     setting TEXT PRIMARY KEY,

@@ -2,6 +2,7 @@
 
 use fairpost::Timestamp;
 
+use super::records::Act;
 use super::{Result, Store, millis};
 use crate::model::PickupLink;
 
@@ -42,7 +43,8 @@ impl Store {
         delete("one_time_codes").await?;
         delete("portal_codes").await?;
         delete("pickup_logins").await?;
-        Ok(delete("pickup_sessions").await? + delete("portal_sessions").await?)
+        let count = delete("pickup_sessions").await? + delete("portal_sessions").await?;
+        Box::pin(self.record_act(Act::EndAllSessions)).await.map(|()| count)
     }
 
     /// Ends all sessions of a link, and voids the codes and logins that could start one. `factor_key` identifies the

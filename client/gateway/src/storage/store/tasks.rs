@@ -201,6 +201,7 @@ async fn complete(
         };
     };
     wake_register(connection, &updated_mail.exchange).await?;
+    schedule_record(connection, &updated_mail.exchange).await?;
     let now = fairpost::now();
     let awaits_posting = *stage == Stage::Sent
         && updated_mail.posted.is_none()
@@ -313,6 +314,16 @@ pub(super) async fn wake_register(connection: &mut AnyConnection, exchange: &Exc
     let update =
         sqlx::query(AssertSqlSafe(update.as_str())).bind(ExchangeAction::Receive.on(exchange).name());
     update.bind(millis(fairpost::now())).execute(connection).await.map(drop)
+}
+
+/// Has the mail's record written again at once.
+pub(super) async fn schedule_record(connection: &mut AnyConnection, exchange: &Exchange) -> sqlx::Result<()> {
+    let upsert = format!(
+        "INSERT INTO tasks (name, due, tries) VALUES ($1, $2, 0) \
+         ON CONFLICT (name) DO UPDATE SET due = excluded.due, tries = 0, {CLEAR_QUEUE_POSITION_SQL}"
+    );
+    let upsert = sqlx::query(AssertSqlSafe(upsert)).bind(ExchangeAction::Record.on(exchange).name());
+    upsert.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 
 pub(super) async fn remove(connection: &mut AnyConnection, task: &Task) -> sqlx::Result<()> {

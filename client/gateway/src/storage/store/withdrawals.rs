@@ -1,13 +1,15 @@
 //! Withdrawals that a sender or the support desk has asked for. One is pending for as long as its task exists.
 
 use fairpost::Timestamp;
+use sqlx::Row as _;
 
 use super::closed_accounts::Tenure;
 use super::columns::MAIL_COLUMNS;
+use super::records::Act;
 use super::staff_actions::SUPPORT_ACTOR;
 use super::{Result, Store, millis, read_count, tasks};
 use crate::model::mail_state::HAS_VERDICT;
-use crate::model::{AddressOrDomain, Exchange, Mail, TaskKind};
+use crate::model::{AddressOrDomain, Exchange, Mail, MailAction, TaskKind};
 
 /// Selects the queued withdrawal of a row of `mails`: 1 if somebody has asked for it, and 0 after a bounce.
 pub(super) fn queued_withdrawal_sql() -> String {
@@ -37,6 +39,18 @@ impl Store {
             queued_withdrawal_sql()
         );
         Ok(self.fetch_mails(sqlx::query(sqlx::AssertSqlSafe(query.as_str())).bind(exchange)).await?.pop())
+    }
+
+    /// Queues a withdrawal that somebody has asked for.
+    pub(crate) async fn request_withdrawal(
+        &self,
+        mail: &Mail,
+        is_by_provider: bool,
+        notifies_recipient: bool,
+    ) -> Result<()> {
+        self.make_due_now(&MailAction::Withdraw.on(&mail.id)).await?;
+        let exchanges = vec![mail.exchange.clone()];
+        Box::pin(self.record_act(Act::Withdraw { exchanges, is_by_provider, notifies_recipient })).await
     }
 
     /// [`Store::withdraw_all_in`] for the domain's current owner.
@@ -71,7 +85,8 @@ impl Store {
         );
         let count = format!("SELECT COUNT(*) AS number FROM mails WHERE {condition}");
         let [record, queue] = by_provider_sql(&condition, "$4");
-        let [count, queue, record] = [&count, &queue, &record].map(|text| {
+        let select = format!("SELECT exchange FROM mails WHERE {condition}");
+        let [count, select, queue, record] = [&count, &select, &queue, &record].map(|text| {
             let query = sqlx::query(sqlx::AssertSqlSafe(text.as_str()))
                 .bind(senders.domain())
                 .bind(senders.to_string().to_ascii_lowercase());
@@ -87,7 +102,15 @@ impl Store {
         let mut transaction = self.database.begin().await?;
         record.execute(&mut *transaction).await?;
         let queued_count = queue.execute(&mut *transaction).await?.rows_affected();
+        let rows = select.fetch_all(&mut *transaction).await?;
         transaction.commit().await?;
+        let exchanges = rows.iter().map(|row| row.try_get("exchange")).collect::<Result<_>>()?;
+        Box::pin(self.record_act(Act::Withdraw {
+            exchanges,
+            is_by_provider: true,
+            notifies_recipient: false,
+        }))
+        .await?;
         Ok(queued_count)
     }
 }

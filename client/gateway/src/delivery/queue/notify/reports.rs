@@ -82,8 +82,13 @@ pub(in crate::delivery::queue) async fn send_report(
     if is_undecidable && mail.stage.is_end() {
         return Ok(TaskOutcome::Done);
     }
+    let is_unconfirmed = matches!(report, DeliveryReport::Blocked(Obstacle::UnconfirmedInvitation, _));
+    // An answer shows that the invitation has left, and the notification of any other outcome has this report.
+    if is_unconfirmed && mail.stage.is_end() {
+        return Ok(TaskOutcome::Done);
+    }
     // Wait for the verdict: if it preceded the disabling of the link, this report is deleted.
-    if matches!(report, DeliveryReport::Blocked(Obstacle::LinkDisabled, _))
+    if (is_unconfirmed || matches!(report, DeliveryReport::Blocked(Obstacle::LinkDisabled, _)))
         && mail.is_open()
         && Box::pin(is_decided_or_undecidable(gateway, &mail)).await?
     {
@@ -123,6 +128,10 @@ pub(in crate::delivery::queue) async fn send_report(
             let text_id =
                 if mail.stage.is_end() { super::final_text_ids(mail.stage).1 } else { "notify-sent" };
             notification.add_outcome(text_id).await?;
+            notification.show_passphrase_and_warnings();
+        }
+        if is_unconfirmed {
+            notification.add_paragraph("report-invitation-unconfirmed-advice");
             notification.show_passphrase_and_warnings();
         }
         if is_undecidable {
@@ -181,6 +190,7 @@ fn describe(notification: &mut Notification<'_>, report: &DeliveryReport) {
                 Obstacle::Service => "report-answer-failed",
                 Obstacle::LateInvitation => "report-invitation-late",
                 Obstacle::UnsentInvitation => "report-never-arrived",
+                Obstacle::UnconfirmedInvitation => "report-invitation-unconfirmed",
                 Obstacle::Page => "report-page-failed",
                 Obstacle::File => "report-mail-unavailable",
                 Obstacle::Display => "report-display-failed",

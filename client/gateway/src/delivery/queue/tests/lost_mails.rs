@@ -1,4 +1,4 @@
-//! Tests that the sender of a mail that a restore has lost is told once.
+//! Tests that the sender of a mail that has no record is told once that a restore has lost it.
 
 use std::process::Command;
 
@@ -20,6 +20,8 @@ async fn check_notifications(mut queue: QueueGateway, restored_database: Option<
     queue.run_now(MailAction::Withdraw.on(&ended.id)).await;
     let certificate = stored_file(&queue.gateway, &ended.certificate_file()).await.unwrap();
 
+    // Mails that an earlier release has stored have no record.
+    std::fs::remove_dir_all(old.data.join("files/records")).unwrap();
     let config =
         Config { data: old.data.with_file_name("restored"), database: restored_database, ..old.clone() };
     Box::pin(backup::restore(&config, &directory)).await.unwrap();
@@ -73,6 +75,7 @@ async fn only_a_customers_mail_from_the_lost_period_is_reported() {
         let is_its_row = format!("WHERE exchange = '{}'", mail.exchange);
         queue.sql(&format!("DELETE FROM mails {is_its_row}; DELETE FROM deliveries {is_its_row}")).await;
         queue.sql(&format!("UPDATE mails SET created = {}", mail.created.millis())).await;
+        std::fs::remove_dir_all(queue.gateway.config.data.join("files/records")).unwrap();
         Box::pin(backup::after_restore(&queue.gateway.config, None)).await.unwrap();
         queue.sql(statement).await;
         Box::pin(run_cleanup(&queue.gateway)).await.unwrap();

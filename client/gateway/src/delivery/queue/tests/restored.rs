@@ -192,7 +192,9 @@ async fn a_restore_by_another_tool_makes_invitations_uncertain() {
     let server = postgres::Server::start();
     let (mut queue, mail) = QueueGateway::on_postgresql(&server).await;
     for _ in 0..2 {
-        assert!(Box::pin(backup::after_restore(&queue.gateway.config, None)).await.unwrap().is_some());
+        assert!(
+            Box::pin(backup::after_restore(&queue.gateway.config, None)).await.unwrap().lost_period.is_some()
+        );
     }
     invite_after(&queue.gateway, &mail, 25).await.unwrap();
     queue.run_due().await;

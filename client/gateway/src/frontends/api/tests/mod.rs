@@ -15,6 +15,7 @@ mod oversized;
 mod partial_batches;
 mod polling;
 mod postgresql;
+mod rebuilt;
 mod receiving;
 mod register;
 mod repetition;

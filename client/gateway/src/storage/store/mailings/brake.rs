@@ -7,6 +7,7 @@ use sqlx::{AnyConnection, Row as _};
 use super::rows::sql_list;
 use crate::model::mailing::{About, MAX_IN_FLIGHT, Mailing, MailingPlace, UnsentReason};
 use crate::model::{Attempt, MailId, MailingId, TaskKind};
+use crate::storage::store::records::Act;
 use crate::storage::store::task_order::CLEAR_QUEUE_POSITION_SQL;
 use crate::storage::store::tasks::LEASE;
 use crate::storage::store::{Result, Store, millis, time, withdrawals};
@@ -87,7 +88,31 @@ impl Store {
             })
         });
         change.await?;
+        if withdrawal_reason.is_some() {
+            Box::pin(
+                self.record_act(Act::WithdrawMailing { mailing: mailing.id.clone(), rows: numbers.to_vec() }),
+            )
+            .await?;
+        }
         self.delete_letter_if_unneeded(&mailing.id).await
+    }
+
+    /// Repeats the withdrawal of these rows after a restore, so that nobody can continue them.
+    pub(in crate::storage::store) async fn withdraw_rows_again(
+        &self,
+        id: &MailingId,
+        numbers: &[u32],
+    ) -> anyhow::Result<()> {
+        let update = format!(
+            "UPDATE mailing_rows SET state = CASE WHEN state = 'sent' THEN state ELSE $2 END, brake = {} \
+             WHERE mailing = $1 AND number IN ({})",
+            Brake::Withdrawn as i64,
+            sql_list(numbers)
+        );
+        self.database
+            .execute(sqlx::query(AssertSqlSafe(update)).bind(id).bind(UnsentReason::Withdrawn.name()))
+            .await?;
+        self.delete_letter_if_unneeded(id).await
     }
 
     /// Whether a mailing's invitation must not be sent. A missing row counts as held, so deleting one sends nothing.

@@ -19,6 +19,7 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::paginated_queries::owner_column;
 use super::portal_drafts::{Draft, Fields, Progress};
+use super::records::Act;
 use super::{Result, Store, address, millis, tasks, time};
 use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_RETENTION, UnsentReason};
 use crate::model::{AddressOrDomain, MailingAction, MailingId, domain};
@@ -27,7 +28,7 @@ pub(super) use brake::{hold_unsent_mails_sql, is_sendable_sql};
 pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
 pub(super) use rows::claim_row;
 pub(crate) use summaries::SummaryState;
-pub(super) use summaries::reopen_row;
+pub(super) use summaries::{ensure_summary_task, reopen_row};
 
 const SELECT_MAILINGS: &str = "SELECT id, sender, author, created, started, about, stopped, stopped_by, \
                       CAST(CASE WHEN letter IS NULL THEN 0 ELSE 1 END AS BIGINT) AS has_letter FROM mailings";
@@ -86,7 +87,19 @@ impl Store {
                 start(connection, &id, Timestamp::EPOCH, &[]).await
             })
         });
-        change.await.inspect(|_| self.wake_task_runner())
+        let is_started = change.await?;
+        if is_started {
+            self.save_mailing_record(&mailing.id).await;
+            Box::pin(
+                self.record_act(Act::SendDraft {
+                    draft: draft.id.clone(),
+                    mailing: Some(mailing.id.clone()),
+                }),
+            )
+            .await?;
+            self.wake_task_runner();
+        }
+        Ok(is_started)
     }
 
     /// Queues the unsent rows again, except `skipped_rows`. Returns `false` if the mailing was started again since
@@ -185,7 +198,7 @@ async fn start(
 ) -> Result<bool> {
     let now = fairpost::now();
     let started_millis = millis(now).max(millis(last_start) + 1);
-    // The summaries begin anew: `watcher` is their task's id, and `told` is what they have reported.
+    // The summaries start again: `watcher` is their task's id, and `told` is what they have reported.
     let update = "UPDATE mailings SET started = $3, watcher = 0, told = 0, told_at = $3, cleanup_due = $4, \
                   stopped = NULL, stopped_by = NULL WHERE id = $1 AND started = $2 AND EXISTS \
                   (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND brake <> $5)";

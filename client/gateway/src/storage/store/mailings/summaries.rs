@@ -105,7 +105,7 @@ impl Store {
     }
 }
 
-/// Begins the row of this mail anew, if it has one, because a replacement is its letter now. The mailing gets another
+/// Reopens the row of this mail, if it has one, because a replacement is its letter now. The mailing gets another
 /// last summary.
 pub(in crate::storage::store) async fn reopen_row(
     connection: &mut AnyConnection,
@@ -122,7 +122,7 @@ pub(in crate::storage::store) async fn reopen_row(
 }
 
 /// Keeps the mailing's summary task from ending, or queues a new one. `watcher` is that task's id, or 0 without one.
-pub(super) async fn ensure_summary_task(
+pub(in crate::storage::store) async fn ensure_summary_task(
     connection: &mut AnyConnection,
     id: &MailingId,
     due_at: Timestamp,

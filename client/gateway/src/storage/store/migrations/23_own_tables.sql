@@ -100,3 +100,9 @@ CREATE INDEX deliveries_without_sender ON deliveries (expires) WHERE kept_until 
 ALTER TABLE received_mails ADD COLUMN hashes {bytes};
 CREATE INDEX deliveries_by_sender ON deliveries (lower(sender));
 CREATE INDEX received_by_sender ON received_mails (lower(sender));
+
+CREATE TABLE acts (
+    name TEXT PRIMARY KEY,
+    pending TEXT
+);
+CREATE INDEX acts_pending ON acts (name) WHERE pending IS NOT NULL;

@@ -124,9 +124,11 @@ impl<'t> Case<'t> {
                     store.execute_sql(&update).await;
                 }
                 "held" => store.hold(exchange).await.unwrap(),
-                "erasure begun" => store.record_erasure(exchange, Timestamp::MAX).await.unwrap(),
+                "erasure begun" => {
+                    store.record_erasure(exchange, fairpost::now(), Timestamp::MAX).await.unwrap()
+                }
                 "erased" => {
-                    store.record_erasure(exchange, Timestamp::MAX).await.unwrap();
+                    store.record_erasure(exchange, fairpost::now(), Timestamp::MAX).await.unwrap();
                     store.purge(exchange, Occasion::Erasure { keeps_reference: false }).await.unwrap();
                 }
                 "sender removed" => store.erase(sender).await.unwrap(),

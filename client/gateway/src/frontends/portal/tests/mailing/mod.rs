@@ -8,6 +8,7 @@ mod doubts;
 mod malware;
 mod outcomes;
 mod random;
+mod rebuilt;
 mod replacements;
 mod review;
 mod slow_services;
