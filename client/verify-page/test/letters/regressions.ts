@@ -23,6 +23,8 @@ export const HONEST_REGRESSIONS = [
     "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2>",
     "<p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4</i>",
     "<style>.label{clip:rect(0,0,0,0)}p>.label{clip:auto}</style><p><span class=label>w6</span></p>",
+    // Only the box that has the line would cut it off.
+    "<div style=overflow:hidden><p style=white-space:nowrap;width:20px>1.00 2.00 3.00 4.00 5.00 6.00</div>",
     // Indentation is not taken for attributes.
     `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1</p>`,
     // The original has a scroll bar for these.
@@ -70,6 +72,11 @@ export const CLIPPING_LETTERS = [
   "<style>td,.item{overflow:hidden;text-overflow:ellipsis;white-space:nowrap}</style>" +
     `<table style=table-layout:fixed;width:100%><td>${TERMS}<td>850.00<td>12.00</table>` +
     `<div style=display:flex;width:420px><span class=item style=flex:1;min-width:0>${TERMS}</span><b>860.00</b></div>`,
+  // Spreadsheets cut their cells off without an ellipsis.
+  "<style>td,.item{overflow:hidden}.item{white-space:nowrap}</style><table style=table-layout:fixed;width:400px>" +
+    `<tr><td class=item>${TERMS}<td>850.00<tr><td nowrap>${TERMS}<td>851.00` +
+    "<tr><td>w1xxxxxxxxxxxxxxxxxxxxxxxxxxxxx<td>852.00</table>" +
+    `<p><span class=item style=display:inline-block;width:150px>${TERMS}</span> 860.00`,
   ["clip:rect(0,0,0,0)", "clip:rect(1px 1px 1px 1px)", "clip-path:inset(50%)"]
     .map((clip) => `<p><span style='position:absolute;width:1px;height:1px;${clip}'>Amount</span>1,325.46`)
     .join(""),
