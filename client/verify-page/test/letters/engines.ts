@@ -13,6 +13,8 @@ export interface Engine {
   evaluate: (expression: string) => Promise<unknown>;
   /** The page as a PDF on A4. WebKit's driver cannot print. */
   print?: () => Promise<Buffer>;
+  /** The top of the page as a picture. Only in Chromium. */
+  screenshot?: () => Promise<Buffer>;
   /** Applies the styles for printing during `work`. Only Chromium can. */
   asOnPaper?: <T>(work: () => Promise<T>) => Promise<T>;
 }
@@ -60,6 +62,7 @@ async function withChromium(use: Use): Promise<void> {
     await use({
       evaluate: (code) => page.evaluate(code),
       print: () => page.pdf({ format: "A4", margin: margins(`${MARGIN_CM}cm`) }),
+      screenshot: () => page.screenshot(),
       async asOnPaper(work) {
         await page.emulateMedia({ media: "print" });
         return work().finally(() => page.emulateMedia({ media: null }));

@@ -161,6 +161,19 @@ export async function checkHostile(
   );
 }
 
+/** Black words that lie on a black border can be told apart on the screen. */
+export async function checkDarkBorder(engine: Engine): Promise<string[]> {
+  const pictures = new Set<string>();
+  for (const amount of ["1.00", "9.00"]) {
+    const html = `<p>${amount}<br><span style='border-top:30px solid #000;padding-left:200px'>w1</span>`;
+    await call(engine, "show", sourcesOf(htmlMail(html)).recipient);
+    const picture = await engine.screenshot?.();
+    if (!picture) return [];
+    pictures.add(picture.toString("base64"));
+  }
+  return pictures.size === 2 ? [] : ["the amount is invisible"];
+}
+
 /** Both pages lay the letter out, on a sheet that a printer can finish. A hang ends at the engine's timeout. */
 export async function checkSlow(engine: Engine, html: string): Promise<string[]> {
   const heights = [];

@@ -6,7 +6,15 @@ import { test } from "node:test";
 import { type Engine, ENGINES } from "./engines.ts";
 import { hostileFlowingLetter, hostileLetter, htmlMail, irregularMail, irregularStyles } from "./generator.ts";
 import { honestLetter } from "./honest.ts";
-import { checkColumns, checkHonest, checkHostile, checkSameBytes, checkSlow, shrink } from "./invariants.ts";
+import {
+  checkColumns,
+  checkDarkBorder,
+  checkHonest,
+  checkHostile,
+  checkSameBytes,
+  checkSlow,
+  shrink,
+} from "./invariants.ts";
 import {
   CLIPPING_LETTERS,
   FULL_SIZE_LETTERS,
@@ -65,6 +73,7 @@ async function checkRegressions(engine: Engine): Promise<number> {
     [SLOW_LETTERS, (letter) => checkSlow(engine, letter)],
   ];
   let failures = report("with plain text", await checkColumns(engine));
+  failures += report("on a border", await checkDarkBorder(engine));
   for (const [letters, check] of checks) {
     failures += report("again", checkSameBytes(letters.map(htmlMail)));
     for (const letter of letters) failures += report("again", await check(letter), letter);
