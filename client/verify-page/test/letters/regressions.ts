@@ -35,6 +35,8 @@ export const HONEST_REGRESSIONS = [
   "<div style=max-width:500px><table style='table-layout:fixed;width:100%'><td>" +
     `<table><tr>${columns(16)}</table></table></div>` +
     `<div style=float:left>${CLAUSES}</div>`,
+  // Each amount stands beside its line of the cell before, which a phone must not wrap.
+  "<table width=604><td width=500>1.00 2.00 3.00 4.00 5.00 6.00 7.00 8.00 9.00<br>10.00<td>20.00<br>30.00</table>",
   // On paper, a box within a line cannot break between its lines.
   `<div style=display:inline-block>${CLAUSES}</div><div>end</div>`,
   // A long statement gets dividers, which must take no cell.
@@ -50,6 +52,9 @@ export const FULL_SIZE_LETTERS = [
   "<style>p.MsoNormal{margin:0cm;font:11.0pt Calibri}@page a{size:612pt 792pt}</style>" +
     `<div dir=ltr>${PROSE}<p class=MsoNormal style='margin-left:36.0pt;text-indent:-18.0pt'>1.&nbsp;w2</p>` +
     `<img src="${PICTURE}" width=624 height=20><img src="${PICTURE}">` +
+    "<table width=604 border=1 style=width:453.1pt>" +
+    ["<p>w5", "<p>850.00"].map((cell) => `<tr>${`<td width=201 style=width:151pt>${cell}`.repeat(3)}`).join("") +
+    "</table>" +
     "<blockquote style='margin:0 0 0 .8ex;border-left:1px #ccc solid;padding-left:1ex'>w3</blockquote></div>",
   "<style>body{width:100%!important;height:100%;margin:0}.inner{width:570px;margin:0 auto}.unused{float:left}" +
     ".button{display:inline-block;padding:10px 18px}@media(max-width:600px){.inner{width:100%}}</style>" +
