@@ -45,9 +45,12 @@ function withBreakPoints(text: string): string {
   return markup + escapeHtml(text.slice(start));
 }
 
+/** Counts characters as the gateway does, and not UTF-16 units. */
+const COLUMNS = new RegExp(PATTERNS.columns, "su");
+
 /** The lines of a plain text that have columns, each up to where it may wrap. */
 export const columnLines = (text: string): string =>
   text
     .split("\n")
-    .flatMap((line) => PATTERNS.columns.exec(line.trimEnd())?.[0] ?? [])
+    .flatMap((line) => COLUMNS.exec(line.trimEnd())?.[0] ?? [])
     .join("\n");
