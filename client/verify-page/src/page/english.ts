@@ -31,7 +31,7 @@ export const ENGLISH: Texts = {
     evidenceTitle: "2. The certificate or proof",
     evidenceHelp:
       "A PDF certificate, a proof file, or the saved e-mail that has one attached. Choose all files about the " +
-      "mail at once, such as certificate.pdf and posting.pdf.",
+      "mail at once, such as certificate.pdf and discloses-letter_posting.pdf.",
     mailTitle: "3. The sealed mail or its opening (optional)",
     mailHelp: "Needed only to check the content, if the certificate or proof does not include the mail.",
   },
@@ -117,7 +117,9 @@ export const ENGLISH: Texts = {
     committed: "Checked with the opening: this is exactly the mail that the sender signed.",
     absent: "Not checked. Choose the sealed mail in step 3 to see what was delivered.",
     locked: "Not checked: this proof does not open the mail. Either party can supply one that does.",
-    shut: "Not shown. To see what the sender signed, choose posting.pdf or message.opening in step 3.",
+    shut:
+      "Not shown. To see what the sender signed, choose discloses-letter_posting.pdf or " +
+      "discloses-letter_message.opening in step 3.",
     fraud: "The sealed mail does not open to what the sender signed.",
     posted: "The sealed mail is the one that was time-stamped. A proof of posting does not open it.",
     postedUnseen: "A proof of posting does not show the content.",

@@ -34,7 +34,7 @@ export const FRENCH: Texts = {
     evidenceTitle: "2. L'attestation ou la preuve",
     evidenceHelp:
       "Une attestation PDF, un fichier de preuve, ou l'e-mail enregistré qui les contient. Choisissez ensemble " +
-      "tous les fichiers relatifs à l'e-mail, par exemple certificate.pdf et posting.pdf.",
+      "tous les fichiers relatifs à l'e-mail, par exemple certificate.pdf et discloses-letter_posting.pdf.",
     mailTitle: "3. L'e-mail scellé ou son ouverture (facultatif)",
     mailHelp: "Nécessaire seulement pour vérifier le contenu, si l'attestation ou la preuve ne contient pas l'e-mail.",
   },
@@ -121,7 +121,9 @@ export const FRENCH: Texts = {
     committed: "Vérifié avec l'ouverture : c'est exactement l'e-mail que l'expéditeur a signé.",
     absent: "Non vérifié. Choisissez l'e-mail scellé à l'étape 3 pour voir ce qui a été remis.",
     locked: "Non vérifié : cette preuve n'ouvre pas l'e-mail. Chaque partie peut en fournir une qui l'ouvre.",
-    shut: "Non affiché. Pour voir ce que l'expéditeur a signé, choisissez posting.pdf ou message.opening à l'étape 3.",
+    shut:
+      "Non affiché. Pour voir ce que l'expéditeur a signé, choisissez discloses-letter_posting.pdf ou " +
+      "discloses-letter_message.opening à l'étape 3.",
     fraud: "L'e-mail scellé ne contient pas ce que l'expéditeur a signé.",
     posted: "L'e-mail scellé est celui qui a été horodaté. Une preuve de dépôt ne l'ouvre pas.",
     postedUnseen: "Une preuve de dépôt ne montre pas le contenu.",

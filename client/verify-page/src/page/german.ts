@@ -33,7 +33,7 @@ export const GERMAN: Texts = {
     evidenceTitle: "2. Der Nachweis oder Beweis",
     evidenceHelp:
       "Ein PDF-Nachweis, eine Beweisdatei oder die gespeicherte E-Mail, an der eines davon hängt. Wählen Sie " +
-      "alle Dateien zu der E-Mail auf einmal, etwa certificate.pdf und posting.pdf.",
+      "alle Dateien zu der E-Mail auf einmal, etwa certificate.pdf und discloses-letter_posting.pdf.",
     mailTitle: "3. Die versiegelte E-Mail oder ihre Offenlegung (optional)",
     mailHelp: "Nur nötig, um den Inhalt zu prüfen, wenn der Nachweis oder Beweis die E-Mail nicht enthält.",
   },
@@ -124,8 +124,8 @@ export const GERMAN: Texts = {
     locked:
       "Nicht geprüft: Dieser Beweis öffnet die E-Mail nicht. Beide Parteien können einen liefern, der sie öffnet.",
     shut:
-      "Nicht gezeigt. Um zu sehen, was der Absender signiert hat, wählen Sie in Schritt 3 posting.pdf oder " +
-      "message.opening.",
+      "Nicht gezeigt. Um zu sehen, was der Absender signiert hat, wählen Sie in Schritt 3 " +
+      "discloses-letter_posting.pdf oder discloses-letter_message.opening.",
     fraud: "Die versiegelte E-Mail enthält nicht das, was der Absender signiert hat.",
     posted: "Die versiegelte E-Mail ist die mit dem Zeitstempel. Ein Einlieferungsbeweis öffnet sie nicht.",
     postedUnseen: "Ein Einlieferungsbeweis zeigt den Inhalt nicht.",

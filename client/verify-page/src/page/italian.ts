@@ -34,7 +34,7 @@ export const ITALIAN: Texts = {
     evidenceTitle: "2. Il certificato o la prova",
     evidenceHelp:
       "Un certificato PDF, un file di prova o l'e-mail salvata a cui è allegato. Scelga insieme tutti i file " +
-      "relativi all'e-mail, come certificate.pdf e posting.pdf.",
+      "relativi all'e-mail, come certificate.pdf e discloses-letter_posting.pdf.",
     mailTitle: "3. L'e-mail sigillata o la sua apertura (facoltativo)",
     mailHelp: "Serve solo per verificare il contenuto, se il certificato o la prova non includono l'e-mail.",
   },
@@ -116,7 +116,8 @@ export const ITALIAN: Texts = {
     absent: "Non verificato. Scelga l'e-mail sigillata al passo 3 per vedere che cosa è stato consegnato.",
     locked: "Non verificato: questa prova non apre l'e-mail. Entrambe le parti possono fornirne una che la apre.",
     shut:
-      "Non mostrato. Per vedere che cosa ha firmato il mittente, scelga posting.pdf o message.opening al passo " + "3.",
+      "Non mostrato. Per vedere che cosa ha firmato il mittente, scelga discloses-letter_posting.pdf o " +
+      "discloses-letter_message.opening al passo 3.",
     fraud: "L'e-mail sigillata non contiene ciò che il mittente ha firmato.",
     posted: "L'e-mail sigillata è quella con la marca temporale. Una prova di deposito non la apre.",
     postedUnseen: "Una prova di deposito non mostra il contenuto.",

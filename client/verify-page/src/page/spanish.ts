@@ -33,7 +33,7 @@ export const SPANISH: Texts = {
     evidenceTitle: "2. El certificado o la prueba",
     evidenceHelp:
       "Un certificado PDF, un archivo de prueba o el correo guardado que lo lleva adjunto. Elija a la vez todos " +
-      "los archivos relativos al correo, como certificate.pdf y posting.pdf.",
+      "los archivos relativos al correo, como certificate.pdf y discloses-letter_posting.pdf.",
     mailTitle: "3. El correo sellado o su apertura (opcional)",
     mailHelp: "Solo hace falta para verificar el contenido, si el certificado o la prueba no incluye el correo.",
   },
@@ -119,7 +119,9 @@ export const SPANISH: Texts = {
     committed: "Verificado con la apertura: este es exactamente el correo que firmó el remitente.",
     absent: "Sin verificar. Elija el correo sellado en el paso 3 para ver qué se entregó.",
     locked: "Sin verificar: esta prueba no abre el correo. Cualquiera de las partes puede aportar una que lo abra.",
-    shut: "No se muestra. Para ver lo que firmó el remitente, elija posting.pdf o message.opening en el paso 3.",
+    shut:
+      "No se muestra. Para ver lo que firmó el remitente, elija discloses-letter_posting.pdf o " +
+      "discloses-letter_message.opening en el paso 3.",
     fraud: "El correo sellado no contiene lo que firmó el remitente.",
     posted: "El correo sellado es el que recibió el sello de tiempo. Una prueba de depósito no lo abre.",
     postedUnseen: "Una prueba de depósito no muestra el contenido.",
