@@ -5,8 +5,8 @@
 
 import { SCREEN } from "../files/html/rules.ts";
 
-/** The room for a flowing letter on small and large phones, in CSS pixels. */
-const PHONE_WIDTHS = [310, 420];
+/** The room for a flowing letter on common phones, in CSS pixels. Lines break at other words on each. */
+const PHONE_WIDTHS = [310, 350, 380, 402, 420];
 /** A wider sheet is scaled too far to be read on a phone. */
 const MAX_SHEET_WIDTH = 2400;
 /** Rectangles include the blank space beside a glyph, and are rounded. */

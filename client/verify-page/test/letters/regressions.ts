@@ -95,6 +95,9 @@ export const HIDING_LETTERS = [
   // Only on a phone.
   "<table style=width:100%><td style=width:50%>" +
     "<div style=text-indent:-39pt;margin-left:9%;padding-left:9%>w1</div><td>w2</table>",
+  // Only where the first line is full, which it is neither on the smallest phone nor on the largest.
+  "<body style=margin:0>w1<div style=text-indent:-39pt;text-align:right;font-size:10px>w2" +
+    [200, 195, 90].map((width) => `<span style=padding-left:${width}px>&nbsp;</span>`).join(" "),
 ];
 
 const DOUBLING_VARIABLES = Array.from({ length: 30 }, (_, at) => `--v${at + 1}:var(--v${at}) var(--v${at});`);
