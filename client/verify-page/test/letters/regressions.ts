@@ -23,6 +23,8 @@ export const HONEST_REGRESSIONS = [
     "<h2 style='font:16px/20px Arial'>w1 <b>w2</b></h2>",
     "<p style='font:italic 700 14px Arial'>w3 <i style='font:9pt a'>w4</i>",
     "<style>.label{clip:rect(0,0,0,0)}p>.label{clip:auto}</style><p><span class=label>w6</span></p>",
+    // Only the box that has the line would cut it off.
+    "<div style=overflow:hidden><p style=white-space:nowrap;width:20px>1.00 2.00 3.00 4.00 5.00 6.00</div>",
     // Indentation is not taken for attributes.
     `<p style="${`color:red;\n${" ".repeat(60)}`.repeat(400)}">w1</p>`,
     // The original has a scroll bar for these.
@@ -33,6 +35,8 @@ export const HONEST_REGRESSIONS = [
   "<div style=max-width:500px><table style='table-layout:fixed;width:100%'><td>" +
     `<table><tr>${columns(16)}</table></table></div>` +
     `<div style=float:left>${CLAUSES}</div>`,
+  // Each amount stands beside its line of the cell before, which a phone must not wrap.
+  "<table width=604><td width=500>1.00 2.00 3.00 4.00 5.00 6.00 7.00 8.00 9.00<br>10.00<td>20.00<br>30.00</table>",
   // On paper, a box within a line cannot break between its lines.
   `<div style=display:inline-block>${CLAUSES}</div><div>end</div>`,
   // A long statement gets dividers, which must take no cell.
@@ -48,6 +52,9 @@ export const FULL_SIZE_LETTERS = [
   "<style>p.MsoNormal{margin:0cm;font:11.0pt Calibri}@page a{size:612pt 792pt}</style>" +
     `<div dir=ltr>${PROSE}<p class=MsoNormal style='margin-left:36.0pt;text-indent:-18.0pt'>1.&nbsp;w2</p>` +
     `<img src="${PICTURE}" width=624 height=20><img src="${PICTURE}">` +
+    "<table width=604 border=1 style=width:453.1pt>" +
+    ["<p>w5", "<p>850.00"].map((cell) => `<tr>${`<td width=201 style=width:151pt>${cell}`.repeat(3)}`).join("") +
+    "</table>" +
     "<blockquote style='margin:0 0 0 .8ex;border-left:1px #ccc solid;padding-left:1ex'>w3</blockquote></div>",
   "<style>body{width:100%!important;height:100%;margin:0}.inner{width:570px;margin:0 auto}.unused{float:left}" +
     ".button{display:inline-block;padding:10px 18px}@media(max-width:600px){.inner{width:100%}}</style>" +
@@ -70,6 +77,11 @@ export const CLIPPING_LETTERS = [
   "<style>td,.item{overflow:hidden;text-overflow:ellipsis;white-space:nowrap}</style>" +
     `<table style=table-layout:fixed;width:100%><td>${TERMS}<td>850.00<td>12.00</table>` +
     `<div style=display:flex;width:420px><span class=item style=flex:1;min-width:0>${TERMS}</span><b>860.00</b></div>`,
+  // Spreadsheets cut their cells off without an ellipsis.
+  "<style>td,.item{overflow:hidden}.item{white-space:nowrap}</style><table style=table-layout:fixed;width:400px>" +
+    `<tr><td class=item>${TERMS}<td>850.00<tr><td nowrap>${TERMS}<td>851.00` +
+    "<tr><td>w1xxxxxxxxxxxxxxxxxxxxxxxxxxxxx<td>852.00</table>" +
+    `<p><span class=item style=display:inline-block;width:150px>${TERMS}</span> 860.00`,
   ["clip:rect(0,0,0,0)", "clip:rect(1px 1px 1px 1px)", "clip-path:inset(50%)"]
     .map((clip) => `<p><span style='position:absolute;width:1px;height:1px;${clip}'>Amount</span>1,325.46`)
     .join(""),
@@ -83,6 +95,9 @@ export const HIDING_LETTERS = [
   // Only on a phone.
   "<table style=width:100%><td style=width:50%>" +
     "<div style=text-indent:-39pt;margin-left:9%;padding-left:9%>w1</div><td>w2</table>",
+  // Only where the first line is full, which it is neither on the smallest phone nor on the largest.
+  "<body style=margin:0>w1<div style=text-indent:-39pt;text-align:right;font-size:10px>w2" +
+    [200, 195, 90].map((width) => `<span style=padding-left:${width}px>&nbsp;</span>`).join(" "),
 ];
 
 const DOUBLING_VARIABLES = Array.from({ length: 30 }, (_, at) => `--v${at + 1}:var(--v${at}) var(--v${at});`);
