@@ -1,12 +1,13 @@
 //! Counts recent verdicts by kind, as they enter this server's evidence log.
 //!
-//! A verdict that a later round changed counts twice, because it has two leaves in the log.
+//! A mail has a leaf for each voting round, but counts once: at the time of its first round, with its latest verdict.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_witness::ledger::AppliedEntryRecord;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -25,6 +26,8 @@ const MINUTE_MILLIS: u64 = 60_000;
 pub(super) const MINUTES_PER_HOUR: u64 = 60;
 /// The most entries that are read back at a start, or at once after a snapshot. Older ones are not counted.
 const MAX_BACKFILL_ENTRIES: u64 = 20_000;
+/// A later round corrects the verdict of only this many of the newest mails. An older one keeps its first verdict.
+const MAX_CORRECTABLE_MAILS: usize = 20_000;
 /// How many entries are read in one batch, before other work can run.
 const READ_BATCH_SIZE: u64 = 256;
 /// Entries that come within this time are read together.
@@ -40,28 +43,58 @@ pub(super) struct RecentMailOutcomes {
     pub(super) minutes: Vec<u64>,
 }
 
+/// Where a mail is counted.
+#[derive(Clone, Copy)]
+struct CountedMail {
+    exchange: ExchangeId,
+    verdict: Verdict,
+    minute: u64,
+    is_since_start: bool,
+}
+
 #[derive(Default)]
 struct Counters {
     /// By the minute of the entry's time.
     minutes: BTreeMap<u64, Counts>,
     since_start: Counts,
+    /// The oldest first.
+    newest_mails: VecDeque<CountedMail>,
 }
 
 impl Counters {
     fn add(&mut self, block: &AppliedEntryRecord, is_since_start: bool) {
-        let minute = self.minutes.entry(block.time.millis() / MINUTE_MILLIS).or_default();
+        let minute = block.time.millis() / MINUTE_MILLIS;
         for leaf in &block.leaves {
-            let kind = VERDICT_KINDS.iter().position(|(verdict, _)| *verdict == leaf.verdict);
-            for counts in
-                [Some(&mut *minute), is_since_start.then_some(&mut self.since_start)].into_iter().flatten()
-            {
-                if let Some(count) = kind.and_then(|kind| counts.get_mut(kind)) {
-                    *count += 1;
+            if leaf.round == VotingRound::FIRST {
+                let mail =
+                    CountedMail { exchange: leaf.exchange, verdict: leaf.verdict, minute, is_since_start };
+                if self.newest_mails.len() == MAX_CORRECTABLE_MAILS {
+                    self.newest_mails.pop_front();
                 }
+                self.newest_mails.push_back(mail);
+                self.adjust(mail, 1);
+            } else if let Some(mail) =
+                self.newest_mails.iter_mut().rfind(|mail| mail.exchange == leaf.exchange)
+            {
+                let earlier = std::mem::replace(mail, CountedMail { verdict: leaf.verdict, ..*mail });
+                self.adjust(earlier, -1);
+                self.adjust(CountedMail { verdict: leaf.verdict, ..earlier }, 1);
             }
         }
         while self.minutes.len() as u64 > 2 * MINUTES_PER_HOUR {
             self.minutes.pop_first();
+        }
+    }
+
+    fn adjust(&mut self, mail: CountedMail, change: i64) {
+        let kind = VERDICT_KINDS.iter().position(|(verdict, _)| *verdict == mail.verdict);
+        let minute = self.minutes.entry(mail.minute).or_default();
+        for counts in
+            [Some(minute), mail.is_since_start.then_some(&mut self.since_start)].into_iter().flatten()
+        {
+            if let Some(count) = kind.and_then(|kind| counts.get_mut(kind)) {
+                *count = count.saturating_add_signed(change);
+            }
         }
     }
 
@@ -199,6 +232,18 @@ mod tests {
         assert_eq!(recent.last_hour, [2, 0, 1, 1], "minute 100 is an hour ago");
         assert_eq!(recent.since_start, [1, 0, 1, 1]);
         assert_eq!((recent.minutes.len(), recent.minutes[0], recent.minutes[59]), (60, 1, 3));
+    }
+
+    #[test]
+    fn a_mail_counts_once_with_its_latest_verdict() {
+        let (mut counters, first) = (Counters::default(), block(&[Verdict::Released])(100));
+        counters.add(&first, true);
+        for round in [2, 3] {
+            let leaves = vec![TestSigners::new().leaf(round, Verdict::Withdrawn, after(10))];
+            counters.add(&AppliedEntryRecord { leaves, ..first.clone() }, true);
+        }
+        let recent = counters.recent(first.time);
+        assert_eq!([recent.last_hour, recent.since_start], [[0, 0, 1, 0]; 2]);
     }
 
     #[test]

@@ -51,7 +51,7 @@ impl Display for Summary<'_> {
             "signatures needed to decide a mail",
         )?;
         write_key_figure(f, "Margin", &quorum.margin.max(0).to_string(), &report.margin_in_words())?;
-        write_key_figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders the requests")?;
+        write_key_figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), leader_caption(report))?;
         let waiting = report.nodes.iter().filter_map(|node| node.uncertified).max().unwrap_or(0);
         write_key_figure(
             f,
@@ -75,6 +75,20 @@ impl Display for Summary<'_> {
         };
         write_key_figure(f, "Oldest open", oldest, caption)?;
         f.write_str("</dl></section>\n")
+    }
+}
+
+/// The members name their last leader until they have elected another, even if it is down or has no followers left.
+fn leader_caption(report: &Report) -> &'static str {
+    let leader = report.nodes.iter().find(|node| Some(&node.name) == report.leader.as_ref());
+    match (leader, report.state) {
+        (None, _) => "no request is being ordered",
+        (Some(leader), _) if !leader.reached => "was the leader, and does not answer",
+        (_, ClusterHealth::NoQuorum | ClusterHealth::Unreached) => {
+            "cannot have a mail decided without a quorum"
+        }
+        _ if report.is_without_log => "is not ordering requests",
+        _ => "orders the requests",
     }
 }
 

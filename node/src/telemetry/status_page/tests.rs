@@ -137,6 +137,25 @@ fn the_page_names_direct_rounds_only_when_they_matter() {
 }
 
 #[test]
+fn only_a_working_leader_is_said_to_order_requests() {
+    let mut dead_leader = report(ClusterHealth::Degraded, 3, vec![]);
+    dead_leader.nodes[1].reached = false;
+    for (report, caption) in [
+        (report(ClusterHealth::Fine, 4, vec![]), "Leader n2 orders the requests"),
+        (dead_leader, "Leader n2 was the leader, and does not answer"),
+        (report(ClusterHealth::NoQuorum, 2, vec![]), "Leader n2 cannot have a mail decided"),
+        (
+            Report { is_without_log: true, ..report(ClusterHealth::Degraded, 4, vec![]) },
+            "Leader n2 is not ordering",
+        ),
+        (Report { leader: None, ..report(ClusterHealth::NoQuorum, 4, vec![]) }, "Leader none no request"),
+    ] {
+        let text = text(&page(Some(&report), "running", None));
+        assert!(text.contains(caption), "{caption:?} is not in {text}");
+    }
+}
+
+#[test]
 fn the_page_describes_problems_in_words() {
     let mut degraded = report(ClusterHealth::Degraded, 3, vec!["n4 does not answer: refused".into()]);
     degraded.nodes[3] =
