@@ -209,6 +209,18 @@ describe("in Chromium", () => {
     });
   });
 
+  test("warns of the broken seal around a changed letter", async () => {
+    const [trust, evidence] = [given.input("sealed.trust"), given.input("sealed.pdf")];
+    const changed = given.binary(evidence.toString("latin1").replace("Your lease ends", "Your lease runs"));
+    await withPage({}, async (page) => {
+      await give(page, { trust, evidence: changed });
+      assert.equal(await page.locator(".banner.invalid h2").innerText(), "The PDF was changed after it was sealed");
+      await picture(page, "changed-letter");
+      await give(page, { trust: TRUST, evidence });
+      assert.equal(await page.locator(".banner.invalid").count(), 0);
+    });
+  });
+
   test("shows one version, and saves the other and attachments", async () => {
     await withPage({ viewport: { width: 320, height: 640 } }, async (page) => {
       await give(page, TWO_VERSIONS);

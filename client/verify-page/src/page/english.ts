@@ -250,6 +250,7 @@ export const ENGLISH: Texts = {
     broken: "The PDF was changed after it was sealed",
     advice: "Anybody could have edited its pages. Rely only on what is shown here, which comes from the proof inside.",
     intact: "The PDF's pages are unchanged since they were sealed in the name of:",
+    askForOriginal: "Do not rely on its pages or on the files inside it. Ask for the original certificate.",
     revisionIntact: "The sealed version is intact",
     amended: "The seal does not cover later additions",
     additions:

@@ -263,6 +263,7 @@ export const FRENCH: Texts = {
       "N'importe qui a pu en modifier les pages. Fiez-vous seulement à ce qui est affiché ici, qui provient de la " +
       "preuve qu'il contient.",
     intact: "Les pages du PDF sont inchangées depuis l'apposition du cachet au nom de :",
+    askForOriginal: "Ne vous fiez ni à ses pages ni aux fichiers qu’il contient. Demandez le certificat original.",
     revisionIntact: "La version cachetée est intacte",
     amended: "Le cachet ne couvre pas les ajouts ultérieurs",
     additions:

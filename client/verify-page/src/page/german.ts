@@ -267,6 +267,7 @@ export const GERMAN: Texts = {
       "Jeder könnte seine Seiten geändert haben. Verlassen Sie sich nur auf die Angaben hier, die aus dem " +
       "Beweis darin stammen.",
     intact: "Die Seiten des PDF sind unverändert, seit sie unter diesem Namen gesiegelt wurden:",
+    askForOriginal: "Verlassen Sie sich nicht auf die Seiten oder die enthaltenen Dateien. Verlangen Sie das Original.",
     revisionIntact: "Die gesiegelte Fassung ist unverändert",
     amended: "Das Siegel deckt spätere Ergänzungen nicht ab",
     additions:

@@ -261,6 +261,7 @@ export const ITALIAN: Texts = {
       "Chiunque potrebbe averne modificato le pagine. Si affidi solo a quanto mostrato qui, che deriva dalla " +
       "prova contenuta.",
     intact: "Le pagine del PDF sono invariate da quando sono state sigillate a nome di:",
+    askForOriginal: "Non si fidi delle sue pagine né dei file che contiene. Richieda il certificato originale.",
     revisionIntact: "La versione sigillata è integra",
     amended: "Il sigillo non copre le aggiunte successive",
     additions:

@@ -96,11 +96,14 @@ export const clusterRows = ({ name, id }: ClusterFacts, { labels }: Texts): Row[
   [labels.clusterId, code(id)],
 ];
 
-function problem({ cause, detail }: Problem, { texts, file }: Context): Child[] {
+function problem({ cause, detail }: Problem, { texts, file, seals }: Context): Child[] {
+  // Whatever else is wrong with a PDF that was changed after sealing, the reader must learn that first.
+  const isChanged = seals.some(({ status }) => status === "broken");
   const tone = REFUTING.includes(cause) ? "invalid" : "unchecked";
   const namesCluster = cause === "otherCluster" || cause === "noTrust";
   const { labels } = texts;
   return [
+    isChanged && banner("invalid", texts.seal.unauthenticated, texts.seal.broken, texts.seal.askForOriginal),
     banner(tone, texts.status[tone], ...texts.causes[cause]),
     table(file !== undefined && [labels.file, foreign(file)], namesCluster && [labels.claimedCluster, code(detail)]),
     !namesCluster && detail !== "" && element("details", {}, element("summary", {}, labels.details), code(detail)),

@@ -260,6 +260,7 @@ export const SPANISH: Texts = {
       "Cualquiera pudo modificar sus páginas. Confíe solo en lo que se muestra aquí, que procede de la prueba " +
       "incluida.",
     intact: "Las páginas del PDF no han cambiado desde que se sellaron en nombre de:",
+    askForOriginal: "No confíe en sus páginas ni en los archivos que contiene. Solicite el certificado original.",
     revisionIntact: "La versión sellada está intacta",
     amended: "El sello no cubre lo añadido después",
     additions:

@@ -110,7 +110,15 @@ export interface Texts {
   remarks: Record<Remark, string>;
   alternatives: FileTexts;
   seal: Record<
-    Seal["status"] | "unauthenticated" | "advice" | "unverified" | "age" | "revisionIntact" | "additions" | "save",
+    | Seal["status"]
+    | "unauthenticated"
+    | "advice"
+    | "unverified"
+    | "age"
+    | "askForOriginal"
+    | "revisionIntact"
+    | "additions"
+    | "save",
     string
   >;
   reliance: Record<
