@@ -102,6 +102,10 @@ await test("the review lists what is wrong", async () => {
   await press(anna, "Use these columns");
   await anna.getByRole("cell", { name: "Harbour 3", exact: true }).waitFor();
   await follow(anna, "Edit");
+  await inspect(anna, "mailing-form-problems", "4 problems to correct");
+  await follow(anna, `Row ${ROWS + 4}`);
+  const selection = (area) => area.value.slice(area.selectionStart, area.selectionEnd);
+  assert.match(await anna.locator("#table").evaluate(selection), /^Weber, Eva\t.*pdf$/);
   await anna.getByLabel("Table of recipients").fill(table(rows));
   await anna.setInputFiles("#personal", files);
   await press(anna, "Review and send");
@@ -117,7 +121,7 @@ await test("the review lists what is wrong", async () => {
 });
 
 const ODS = fileURLToPath(
-  new URL("../../client/gateway/src/frontends/portal/tests/inputs/tenants.ods", import.meta.url),
+  new URL("../../client/gateway/src/frontends/portal/tests/inputs/filtered.ods", import.meta.url),
 );
 
 await test("one address with two names is sent only after a confirmation", async () => {
@@ -152,8 +156,8 @@ await test("a dropped table is loaded, and slips are named", async () => {
   await inspect(page, "mailing-workbook", "copy and paste its cells");
   await drop(page, "#table", ODS);
   await page.waitForURL(/saved/);
-  await inspect(page, "mailing-ods", "Numbers are read without their format");
-  assert.match(await page.inputValue("#table"), /ida@example.net\tIda Berg\t0042\t#\?/);
+  await inspect(page, "mailing-ods", "hides or filters them: 4");
+  assert.match(await page.inputValue("#table"), /\n\nben@example.net\t\tBen Meier\t01067\t/);
   await Promise.all([page.waitForEvent("load"), drop(page, "#table", csv)]);
   assert.equal(await page.inputValue("#table"), text);
   await drop(page, "#personal", directory);
@@ -187,9 +191,12 @@ await test("sending outlasts a stop and a killed gateway", async () => {
   assert.ok(countMails() <= ROWS - 8, "too late: use more ROWS");
   // The focus outlasts a failed update of the progress, and a successful one.
   await anna.waitForEvent("requestfailed");
-  const later = (await anna.content()).replace(/Sent: \d+/, `Sent: ${ROWS - 1}`);
+  const later = (await anna.content())
+    .replace(/Sent: \d+/, `Sent: ${ROWS - 1}`)
+    .replace(/<b>\d+<\/b> Waiting/, "<b>1</b> Waiting");
   await anna.route(mailing, (route) => route.fulfill({ body: later }), { times: 1 });
   await shows(anna, `Sent: ${ROWS - 1}`);
+  assert.equal(await anna.textContent(".tiles .waiting b"), "1");
   assert.ok(await stopButton.evaluate((button) => button.matches(":focus")));
   await inspect(anna, "mailing-sending", "Sending continues");
   await anna.getByRole("link", { name: "List (CSV)" }).focus();

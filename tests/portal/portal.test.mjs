@@ -138,6 +138,39 @@ await test("a deletion asks first, and the draft's other tab says so", async () 
   await Promise.all([tab.close(), list.close()]);
 });
 
+await test("a file whose upload has failed is not left out unnoticed", async () => {
+  const page = await anna.context().newPage();
+  const note = (name) => ({ name, mimeType: "text/plain", buffer: Buffer.from(name) });
+  await compose(page, { to: "olga@example.net", subject: "Keys" });
+  await page.route(/script=1/, (route) => route.abort());
+  await page.setInputFiles("#files", note("keys.txt"));
+  await inspect(page, "compose-upload-failed", /keys.txt: .* try again/);
+  await page.unroute(/script=1/);
+  await press(page, "Review and send");
+  await page.waitForURL(/preview/);
+  assert.deepEqual(await page.locator(".sheet li a").allTextContents(), ["keys.txt"]);
+
+  await follow(page, "Edit");
+  await page.setInputFiles("#files", { ...note("empty.txt"), buffer: Buffer.alloc(0) });
+  await shows(page, "empty.txt is empty");
+  await press(page, "Review and send");
+  await page.locator("#files:focus").waitFor();
+  await press(page, "Continue without these files");
+  await press(page, "Review and send");
+  await press(page, "Send certified mail");
+
+  await press(page, "Send again");
+  await page.fill("#to", "olaf@example.net");
+  await press(page, "Review and send");
+  await inspect(page, "preview-open-original", "can still be accepted and read");
+  await press(page, "Send certified mail");
+  assert.equal(await page.getAttribute(":focus", "name"), "replaces");
+  await page.getByLabel("Withdraw it").check();
+  await press(page, "Send certified mail");
+  await inspect(page, "mail-replacement", /Replaces the mail to olga.*Withdrawn/);
+  await page.close();
+});
+
 await test("uploads show progress, and errors lose nothing", async () => {
   await anna.goto("/new");
   await inspect(anna, "compose-empty", "Delivery options");
@@ -199,6 +232,9 @@ await test("an accepted mail has a certificate that verifies", async () => {
   const widths = await ben.locator("button, .button").evaluateAll((all) => all.map((button) => button.offsetWidth));
   assert.equal(new Set(widths).size, 1);
   await expectNameBelowLogo(ben);
+  await ben.context().clearCookies();
+  await follow(ben, LEASE.name);
+  await shows(ben, "Please verify your e-mail address again");
   await ben.context().close();
   await mailTo(ANNA, /Accepted:/);
   await anna.reload();

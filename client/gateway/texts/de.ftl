@@ -527,6 +527,13 @@ notify-needs-setting =
     IT-Abteilung weiter.
 notify-send-in-portal = Sie können das Einschreiben auch im Portal versenden, das alle Optionen anbietet:
 notify-details = Einzelheiten: { $reason }
+reason-no-connection = Keine Verbindung zum Mailserver des Anbieters
+reason-waiting = Die Einladung wartet auf den Mailserver des Anbieters
+reason-no-record = Die Antwort des Mailservers auf die Einladung ist nicht aufgezeichnet
+reason-certificate = Ein Zertifikat war widerrufen oder nicht mehr gültig
+reason-no-cluster = Die Server, die Zustellungen bescheinigen, waren nicht erreichbar
+reason-foreign-key = Die Nachricht ist für einen Schlüssel verschlüsselt, den der Anbieter nicht besitzt
+reason-internal-error = Beim Anbieter ist ein technischer Fehler aufgetreten
 report-held =
     Ein Filter meldet, dass er die Einladung zu Ihrem Einschreiben an { $recipient } zurückhält. Der Empfänger hat sie
     möglicherweise nicht gesehen.

@@ -480,6 +480,13 @@ notify-needs-setting =
     It needs a setting that your mail program does not offer. Please forward this message to your administrator.
 notify-send-in-portal = You can also send the mail in the portal, which offers all options:
 notify-details = Details: { $reason }
+reason-no-connection = No connection to the provider's mail server
+reason-waiting = The invitation is waiting for the provider's mail server
+reason-no-record = The mail server's answer to the invitation is not on record
+reason-certificate = A certificate was revoked or no longer valid
+reason-no-cluster = The servers that certify deliveries could not be reached
+reason-foreign-key = The mail is encrypted for a key that the provider does not hold
+reason-internal-error = A technical error occurred at the provider
 report-held =
     A filter reports that it is holding the invitation to your certified mail to { $recipient }. The recipient may not
     have seen it.

@@ -481,6 +481,13 @@ notify-other-domain =
 notify-needs-setting = Requiere un ajuste que su programa de correo no ofrece. Reenvíe este mensaje a su administrador.
 notify-send-in-portal = También puede realizar el envío desde el portal, que ofrece todas las opciones:
 notify-details = Detalles: { $reason }
+reason-no-connection = Sin conexión con el servidor de correo del proveedor
+reason-waiting = La invitación está a la espera del servidor de correo del proveedor
+reason-no-record = No consta la respuesta del servidor de correo a la invitación
+reason-certificate = Un certificado estaba revocado o ya no era válido
+reason-no-cluster = No se pudo contactar con los servidores que certifican las entregas
+reason-foreign-key = El correo está cifrado para una clave que el proveedor no tiene
+reason-internal-error = Se produjo un error técnico en el proveedor
 report-held =
     Un filtro informa de que retiene la invitación a su correo certificado para { $recipient }. Es posible que el
     destinatario no la haya visto.

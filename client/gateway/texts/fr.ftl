@@ -504,6 +504,13 @@ notify-needs-setting =
     Il nécessite un réglage que votre messagerie ne propose pas. Veuillez transmettre ce message à votre administrateur.
 notify-send-in-portal = Vous pouvez aussi envoyer le courrier depuis le portail, qui propose toutes les options :
 notify-details = Détails : { $reason }
+reason-no-connection = Pas de connexion au serveur de messagerie du prestataire
+reason-waiting = L’invitation attend le serveur de messagerie du prestataire
+reason-no-record = La réponse du serveur de messagerie à l’invitation n’a pas été enregistrée
+reason-certificate = Un certificat était révoqué ou n’était plus valable
+reason-no-cluster = Les serveurs qui certifient les remises étaient injoignables
+reason-foreign-key = Le courrier est chiffré pour une clé que le prestataire ne détient pas
+reason-internal-error = Une erreur technique s’est produite chez le prestataire
 report-held =
     Un filtre signale qu’il retient l’invitation à votre courrier recommandé pour { $recipient }. Le destinataire ne l’a
     peut-être pas vue.

@@ -487,6 +487,13 @@ notify-needs-setting =
     Serve un’impostazione che il suo programma di posta non offre. Inoltri questo messaggio al suo amministratore.
 notify-send-in-portal = Può anche inviare la raccomandata dal portale, che offre tutte le opzioni:
 notify-details = Dettagli: { $reason }
+reason-no-connection = Nessuna connessione al server di posta del fornitore
+reason-waiting = L’invito è in attesa del server di posta del fornitore
+reason-no-record = La risposta del server di posta all’invito non è stata registrata
+reason-certificate = Un certificato era revocato o non più valido
+reason-no-cluster = I server che certificano le consegne non erano raggiungibili
+reason-foreign-key = Il messaggio è cifrato per una chiave che il fornitore non possiede
+reason-internal-error = Si è verificato un errore tecnico presso il fornitore
 report-held =
     Un filtro segnala di aver trattenuto l’invito alla sua raccomandata per { $recipient }. Il destinatario potrebbe non
     averlo visto.

@@ -383,7 +383,8 @@ async fn evidence_files(gateway: &Gateway, mail: &Mail, includes_content: bool) 
 
 /// The mail as `GET /v1/mails/{id}` has it, for programs: `index.csv` changes values that look like formulas.
 async fn mail_json(gateway: &Gateway, mail: &Mail, includes_content: bool) -> anyhow::Result<SpooledBuffer> {
-    let object = MailObject::detailed(mail, &gateway.store.timeline(&mail.exchange).await?);
+    let status = gateway.store.mail_status(mail).await?;
+    let object = MailObject::detailed(mail, status, &gateway.store.timeline(&mail.exchange).await?);
     let object = if includes_content { object } else { object.without_content() };
     Ok(serde_json::to_vec(&object)?.into())
 }

@@ -6,6 +6,7 @@ use fairpost::{Protocol, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::mail_status::{Cause, MailStatus};
 use super::{
     ContentWarning, Mail, MailId, Repetition, SecondFactor, Stage, TimelineEntry, TimelineEventKind,
 };
@@ -20,6 +21,18 @@ pub(crate) struct MailObject {
     /// The mail's stage. All but `sealed` and `sent` are final: a mail reaches exactly one of those.
     #[schema(example = "accepted")]
     stage: &'static str,
+    /// The stage as the portal shows it. In place of `sealed` or `sent`, it can be `held` (by a stopped mailing),
+    /// `withdrawing` or `undecidable`. Only `GET /v1/mails/{id}` has it. Later versions may add states.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, example = "accepted")]
+    state: Option<&'static str>,
+    /// Why the mail is in that state, unless you or the recipient chose it. For a failed invitation: `address`,
+    /// `mailbox_full`, `filter`, `size` or `provider`. Otherwise `link_disabled`, `provider_withdrew`, `undecidable`,
+    /// `mailing_stopped`, `mailing_withdrawn`, `mailing_restored` or `never_invited`. Only `GET /v1/mails/{id}` has it.
+    /// Later versions may add causes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, example = "mailbox_full")]
+    cause: Option<&'static str>,
     /// The sender.
     #[schema(format = Email, example = "anna@example.org")]
     from: String,
@@ -140,12 +153,14 @@ impl MailObject {
     }
 
     /// Like `new`, with the fields that lists and events omit.
-    pub(crate) fn detailed(mail: &Mail, timeline: &[TimelineEntry]) -> Self {
+    pub(crate) fn detailed(mail: &Mail, status: MailStatus, timeline: &[TimelineEntry]) -> Self {
         let generated_passphrase = match &mail.options.factor {
             Some(SecondFactor::Passphrase { passphrase, is_generated: true }) => Some(passphrase.clone()),
             _ => None,
         };
         Self {
+            state: Some(status.state.name()),
+            cause: status.cause.map(Cause::name),
             timeline: timeline.iter().map(TimelineObject::new).collect(),
             generated_passphrase,
             ..Self::new(mail)
@@ -176,6 +191,8 @@ impl MailObject {
         Self {
             id: mail.id.to_string(),
             stage: mail.stage.name(),
+            state: None,
+            cause: None,
             from: mail.sender.to_string(),
             to: mail.recipient.to_string(),
             subject: mail.subject.clone(),

@@ -3,7 +3,8 @@
 use fairpost::{Address, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{DelayAfterSubmission, Mail, MailId, MailingId, SecondFactor, Stage, WaivedAuthFactor};
+use super::mail_status::{Cause, MailStatus, State};
+use super::{DelayAfterSubmission, Mail, MailId, MailingId, SecondFactor, WaivedAuthFactor, is_same};
 
 /// For how long after a start the unsent rows can still be sent.
 pub(crate) const UNSENT_RETENTION: Span = Span::from_seconds(30 * 86_400);
@@ -173,42 +174,56 @@ pub(crate) enum RowState {
     Unsent(UnsentReason),
     /// It is a mail already, but its invitation is kept back for this reason.
     InvitationHeld(UnsentReason),
-    Sent(Stage),
-    /// Sent, but the cluster can no longer decide it.
-    Undecidable,
+    Sent(State),
 }
 
-/// The statuses by which rows are counted, each with the id of its text.
-pub(crate) const STATUSES: [(&str, &str); 9] = [
-    ("waiting", "mailing-status-waiting"),
-    ("sent", "portal-status-sent"),
-    ("accepted", "outcome-accepted"),
-    ("refused", "outcome-refused"),
-    ("expired", "outcome-expired"),
-    ("undeliverable", "outcome-undeliverable"),
-    ("undecidable", "outcome-undecidable"),
-    ("withdrawn", "outcome-withdrawn"),
-    ("unsent", "outcome-not-sent"),
+/// The states by which rows are counted, in the order in which they are shown.
+const COUNTED_STATES: [RowState; 10] = [
+    RowState::Waiting,
+    RowState::Sent(State::AwaitingAcceptance),
+    RowState::Sent(State::Withdrawing),
+    RowState::Sent(State::Accepted),
+    RowState::Sent(State::Refused),
+    RowState::Sent(State::Expired),
+    RowState::Sent(State::Undeliverable),
+    RowState::Sent(State::Undecidable),
+    RowState::Sent(State::Withdrawn),
+    RowState::Unsent(UnsentReason::Stopped),
 ];
 
 impl RowState {
-    /// One of [`STATUSES`].
-    pub(crate) const fn status(self) -> &'static str {
-        match self {
-            Self::Waiting | Self::Sent(Stage::Sealed) => "waiting",
-            Self::Unsent(_) | Self::InvitationHeld(_) => "unsent",
-            Self::Sent(stage) => stage.name(),
-            Self::Undecidable => "undecidable",
+    /// The state of a row that has become a mail.
+    pub(crate) const fn of(status: MailStatus) -> Self {
+        match status.cause {
+            Some(Cause::MailingStopped) => Self::InvitationHeld(UnsentReason::Stopped),
+            Some(Cause::MailingRestored) => Self::InvitationHeld(UnsentReason::RestoredFromBackup),
+            Some(Cause::MailingWithdrawn) => Self::InvitationHeld(UnsentReason::Withdrawn),
+            // The mailing was never resumed, so this letter must not be sent on paper either.
+            Some(Cause::NeverInvited) => Self::Unsent(UnsentReason::Expired),
+            _ => Self::Sent(status.state),
         }
     }
 
-    pub(crate) fn text_id(self) -> &'static str {
-        STATUSES.into_iter().find(|(status, _)| *status == self.status()).unwrap_or_default().1
+    /// The name under which it is counted.
+    pub(crate) const fn status(self) -> &'static str {
+        match self {
+            Self::Waiting | Self::Sent(State::Sending) => "waiting",
+            Self::Unsent(_) | Self::InvitationHeld(_) => "unsent",
+            Self::Sent(state) => state.name(),
+        }
+    }
+
+    pub(crate) const fn text_id(self) -> &'static str {
+        match self {
+            Self::Waiting | Self::Sent(State::Sending) => "mailing-status-waiting",
+            Self::Unsent(_) | Self::InvitationHeld(_) => State::Held.text_id(),
+            Self::Sent(state) => state.text_id(),
+        }
     }
 
     /// Whether its invitation is still to leave.
     pub(crate) const fn awaits_invitation(self) -> bool {
-        matches!(self, Self::Waiting | Self::Sent(Stage::Sealed))
+        matches!(self, Self::Waiting | Self::Sent(State::Sending))
     }
 
     pub(crate) const fn is_unsent(self) -> bool {
@@ -229,17 +244,17 @@ impl RowState {
     }
 
     pub(crate) const fn is_open(self) -> bool {
-        matches!(self, Self::Sent(Stage::Sealed | Stage::Sent))
+        matches!(self, Self::Sent(state) if state.is_open())
     }
 
     /// Whether it is open, and its invitation has left.
     pub(crate) const fn is_invited(self) -> bool {
-        matches!(self, Self::Sent(Stage::Sent))
+        matches!(self, Self::Sent(State::AwaitingAcceptance))
     }
 
-    /// Whether its letter has to go by post: it was declined, expired or undeliverable.
+    /// Whether its letter has to go by post: it was declined, expired, undeliverable or withdrawn.
     pub(crate) const fn needs_paper_letter(self) -> bool {
-        matches!(self, Self::Sent(Stage::Refused | Stage::Expired | Stage::Undeliverable))
+        matches!(self, Self::Sent(state) if state.has_failed())
     }
 }
 
@@ -251,9 +266,8 @@ pub(crate) struct RowProgress {
     pub(crate) state: RowState,
     pub(crate) mail: Option<MailId>,
     pub(crate) expires: Option<Timestamp>,
-    pub(crate) needs_attention: bool,
-    /// Whether it had to go by post, and a user has marked that as done.
-    pub(crate) is_handled: bool,
+    /// The status of `mail`.
+    pub(crate) status: Option<MailStatus>,
     /// Whether it was in a download of the letters that go by post.
     pub(crate) is_downloaded: bool,
     pub(crate) report_count: i64,
@@ -267,20 +281,44 @@ pub(crate) struct RowProgress {
 
 impl RowProgress {
     /// Decides what the row's letter is now, among its own mail and all that were sent in its place, the oldest first:
-    /// one that was accepted, or else the newest open replacement, or else the newest.
-    pub(crate) fn follow_replacements(&mut self, replacements: &[Mail], attention_ids: &[MailId]) {
+    /// one that was accepted, or else the newest that is not replaced itself, an open one first. An acceptance at an
+    /// address that was then corrected does not count, since the row's recipient still lacks the letter.
+    pub(crate) fn follow_replacements(
+        &mut self,
+        replacements: &[Mail],
+        status_of: impl Fn(&Mail) -> MailStatus,
+    ) {
         let open_mails = replacements.iter().filter(|mail| mail.is_open()).map(|mail| mail.id.clone());
         self.other_open_mails = open_mails.collect();
-        let current = replacements.iter().max_by_key(|mail| (mail.stage == Stage::Accepted, mail.is_open()));
-        let Some(mail) = current.filter(|_| self.state != RowState::Sent(Stage::Accepted)) else { return };
+        let has_address = |mail: &&Mail| is_same(&mail.recipient, &self.recipient);
+        if self.state == RowState::Sent(State::Accepted) && replacements.last().filter(has_address).is_some()
+        {
+            return;
+        }
+        let is_received = |mail: &Mail| {
+            let MailStatus { state, is_replaced, .. } = status_of(mail);
+            let has_last_address =
+                replacements.last().is_some_and(|last| is_same(&last.recipient, &mail.recipient));
+            state == State::Accepted && (has_last_address || !is_replaced)
+        };
+        let rank = |mail: &&Mail| (is_received(mail), !status_of(mail).is_replaced, mail.is_open());
+        let Some(mail) = replacements.iter().max_by_key(rank) else { return };
         self.other_open_mails.retain(|id| *id != mail.id);
         self.other_open_mails.extend(self.mail.clone().filter(|_| self.state.is_undecided()));
         self.original = Some(Box::new(self.clone()));
-        self.state = mail.undecidable_since().map_or(RowState::Sent(mail.stage), |_| RowState::Undecidable);
+        (self.state, self.status) = (RowState::of(status_of(mail)), Some(status_of(mail)));
         (self.recipient, self.mail, self.expires) =
             (mail.recipient.clone(), Some(mail.id.clone()), Some(mail.expires));
-        self.needs_attention = attention_ids.contains(&mail.id);
-        self.is_handled = self.state.needs_paper_letter() && !self.needs_attention;
+    }
+
+    /// The id of its status's name in lists and files.
+    pub(crate) fn text_id(&self) -> &'static str {
+        self.status.map_or(self.state.text_id(), MailStatus::text_id)
+    }
+
+    /// Whether it had to go by post, and a user has marked that as done.
+    pub(crate) const fn is_handled(&self) -> bool {
+        self.state.needs_paper_letter() && matches!(self.status, Some(MailStatus { is_handled: true, .. }))
     }
 
     /// The row as the mailing sent it.
@@ -295,7 +333,7 @@ impl RowProgress {
     }
 
     pub(crate) const fn awaits_paper_letter(&self) -> bool {
-        self.state.needs_paper_letter() && !self.is_handled
+        self.state.needs_paper_letter() && !self.is_handled()
     }
 
     /// The number of the row's delivery reports, plus one if the row has failed.
@@ -304,7 +342,7 @@ impl RowProgress {
             RowState::Unsent(reason) | RowState::InvitationHeld(reason) => {
                 !matches!(reason, UnsentReason::Stopped | UnsentReason::Withdrawn)
             }
-            state => matches!(state, RowState::Sent(Stage::Refused | Stage::Undeliverable)),
+            state => matches!(state, RowState::Sent(State::Refused | State::Undeliverable)),
         };
         self.report_count + i64::from(has_failed)
     }
@@ -314,9 +352,11 @@ pub(crate) fn count(rows: &[RowProgress], is_counted: impl Fn(RowState) -> bool)
     rows.iter().filter(|row| is_counted(row.state)).count()
 }
 
-/// Those of the [`STATUSES`] that occur, and how often.
+/// The name, the text's id and the number of rows of each status that occurs.
 pub(crate) fn counts_by_status(rows: &[RowProgress]) -> Vec<(&'static str, &'static str, usize)> {
-    let all = STATUSES.map(|(status, text)| (status, text, count(rows, |state| state.status() == status)));
+    let all = COUNTED_STATES.map(|counted| {
+        (counted.status(), counted.text_id(), count(rows, |state| state.status() == counted.status()))
+    });
     all.into_iter().filter(|(.., number)| *number > 0).collect()
 }
 

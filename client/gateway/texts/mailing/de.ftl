@@ -18,8 +18,8 @@ mailing-table-hint =
 mailing-table-upload = Oder die Tabelle aus einer Datei laden: .xlsx, .ods, CSV oder TSV
 mailing-table-load = Laden
 mailing-table-loaded =
-    Eine aus einer Datei geladene Tabelle enthält auch die Zeilen, die in Ihrer Tabellenkalkulation weggefiltert oder
-    ausgeblendet waren. Prüfen Sie, ob jede Zeile ein Schreiben erhalten soll.
+    Eine CSV- oder TSV-Datei enthält auch die Zeilen, die in Ihrer Tabellenkalkulation weggefiltert oder ausgeblendet
+    waren. Prüfen Sie, ob jede Zeile ein Schreiben erhalten soll, oder laden Sie die Arbeitsmappe selbst.
 mailing-table-guessed =
     Falls Umlaute oder Akzente falsch erscheinen, laden Sie die Arbeitsmappe selbst oder speichern Sie die Datei als
     „CSV UTF-8“.
@@ -34,9 +34,8 @@ mailing-table-too-large =
 mailing-table-empty = Diese Datei ist leer. Speichern Sie das Blatt mit den Empfängern und laden Sie dieses.
 mailing-table-several =
     Die Tabelle wird aus einer einzigen Datei geladen. Legen Sie die Schreiben unter „Persönliche Dateien“ ab.
-mailing-workbook-loaded =
-    Zahlen werden ohne ihr Format gelesen. Fehlen einem Aktenzeichen führende Nullen, fügen Sie stattdessen die Zellen
-    ein.
+mailing-hidden-rows = Weggelassene Zeilen, die in Ihrer Arbeitsmappe ausgeblendet oder weggefiltert sind: { $value }.
+mailing-hidden-columns = Weggelassene ausgeblendete Spalten: { $value }.
 mailing-workbook-too-large =
     Diese Arbeitsmappe ist zu groß. Erlaubt sind { $size }, entpackt { $unpacked }, 100 Blätter und zwei Millionen
     Zellen. Öffnen Sie sie und fügen Sie nur die benötigten Zellen ein.
@@ -107,8 +106,9 @@ mailing-too-large =
     Serienbrief auf.
 mailing-stray-quote = Ein Anführungszeichen verbindet diese Zeile mit den folgenden. Entfernen Sie es.
 mailing-unread-cell =
-    In Spalte { $column } enthält die Arbeitsmappe weder Text noch eine ganze Zahl, sondern etwa ein Datum oder einen
-    Fehler. Ersetzen Sie „#?“ in der Tabelle durch den richtigen Text, oder fügen Sie stattdessen die Zellen ein.
+    In Spalte { $column } enthält die Arbeitsmappe eine Zelle, die sich nicht wie angezeigt lesen lässt, etwa ein Datum,
+    einen Betrag oder einen Fehler. Ersetzen Sie „#?“ in der Tabelle durch den richtigen Text, oder fügen Sie
+    stattdessen die Zellen ein.
 mailing-no-address =
     Die E-Mail-Adresse fehlt. Ergänzen Sie sie, oder löschen Sie die Zeile und senden Sie dieses Schreiben selbst per
     Post: Es steht dann in keiner Liste.
@@ -155,14 +155,15 @@ mailing-doubt-phone =
     Diese Zeilen haben verschiedene Adressen, aber dieselbe Mobilnummer, die alle ihre Codes erhält: { $rows }.
 mailing-doubt-address =
     Diese Zeilen haben verschiedene Namen, aber dieselbe Adresse, die alle ihre Schreiben erhält: { $rows }.
-mailing-doubt-sorted =
-    In diesen Zeilen enthält der Dateiname das Aktenzeichen einer anderen Zeile und nicht das eigene: { $rows }. Prüfen
-    Sie, ob nur eine Spalte sortiert wurde.
+mailing-doubt-swapped =
+    In diesen Zeilen enthält der Dateiname den Namen oder das Aktenzeichen einer anderen Zeile statt der eigenen
+    Angaben: { $rows }. Prüfen Sie, ob jemand die Datei einer anderen Person erhält.
 mailing-doubt-equal =
     Alle persönlichen Dateien haben denselben Inhalt. Prüfen Sie, ob jeder Empfänger die richtige erhält.
-mailing-doubt-repeated =
-    Für diese Zeilen ist ein Schreiben mit demselben Betreff und Aktenzeichen bereits unterwegs oder angenommen:
-    { $rows }.
+mailing-doubt-second =
+    Für diese Zeilen ist ein Schreiben mit demselben Betreff bereits unterwegs oder angenommen: { $rows }.
+mailing-doubt-doubled =
+    Diese Zeilen senden mehrere Schreiben an eine Adresse, und kein Aktenzeichen unterscheidet sie: { $rows }.
 mailing-doubt-colleague = Eine andere Person hat am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
 mailing-doubt-twin = Sie haben am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
 mailing-confirm = Ich habe das geprüft, und es ist so gewollt
@@ -173,6 +174,8 @@ mailing-open = Serienbrief anzeigen
 mailing-status-waiting = Wartet auf Versand
 mailing-progress = Gesendet: { $count } von { $total }
 mailing-progress-hint = Sie können diese Seite schließen. Der Versand läuft weiter.
+mailing-still-leaving =
+    Schreiben, die gerade an den Mailserver übergeben werden und sich nicht mehr anhalten lassen: { $count }.
 mailing-refresh = Liste aktualisieren
 mailing-stop = Versand anhalten
 mailing-unsent =
@@ -240,6 +243,9 @@ mailing-withdraw-meaning =
     Es werden keine weiteren Schreiben gesendet, und die noch nicht angenommenen lassen sich nicht mehr öffnen. Das
     Zurückziehen ist endgültig.
 mailing-withdraw-notify = Empfänger benachrichtigen
+mailing-withdraw-unsigned =
+    Einige Schreiben wurden nicht signiert. Ihre Dateien werden gelöscht; drucken Sie diese aus Ihren eigenen
+    Unterlagen.
 mailing-downloads = Downloads
 mailing-passphrases = Kennwörter (CSV)
 mailing-passphrases-hint =
@@ -247,7 +253,8 @@ mailing-passphrases-hint =
     Kennwörter per Telefon oder Brief mit.
 mailing-paper = Schreiben für den Postversand (ZIP)
 mailing-paper-hint =
-    Zum Drucken: die abgelehnten, unzustellbaren und nicht rechtzeitig angenommenen, außer den erledigten, mit Liste.
+    Zum Drucken: die abgelehnten, unzustellbaren, zurückgezogenen und nicht rechtzeitig angenommenen, außer den
+    erledigten, mit Liste.
 mailing-handled = Erledigt
 mailing-first-sent = Zuerst gesendet an { $recipient } ({ $status })
 mailing-partly-handled =
@@ -283,8 +290,8 @@ mailing-summary-ended = Kein Schreiben Ihres Serienbriefs ist mehr offen. Das is
 mailing-summary-news = Neue Probleme:
 mailing-summary-more = Weitere Schreiben mit neuen Problemen: { $count }.
 mailing-summary-paper =
-    Abgelehnte, unzustellbare und nicht rechtzeitig angenommene Schreiben liegen im Portal zum Druck für den Postversand
-    bereit.
+    Abgelehnte, unzustellbare, zurückgezogene und nicht rechtzeitig angenommene Schreiben liegen im Portal zum Druck für
+    den Postversand bereit.
 mailing-file-until =
     Die Nachweise eines Serienbriefs kommen nicht per E-Mail. Bitte speichern Sie bis { $time } im Portal „Nachweise
     (ZIP)“. Danach belegen nur noch Ihre gespeicherten Dateien, was Sie geschrieben haben.

@@ -17,8 +17,8 @@ mailing-table-hint =
 mailing-table-upload = Or load the table from a file: .xlsx, .ods, CSV or TSV
 mailing-table-load = Load
 mailing-table-loaded =
-    A table that is loaded from a file includes the rows that were filtered out or hidden in your spreadsheet. Check
-    that every row is to get a letter.
+    A CSV or TSV file includes the rows that were filtered out or hidden in your spreadsheet. Check that every row is to
+    get a letter, or load the workbook itself.
 mailing-table-guessed = If accented letters look wrong, load the workbook itself, or save the file as “CSV UTF-8”.
 mailing-table-unreadable =
     This file cannot be read as a table. Open it, and save it as .xlsx or .ods without a password, or copy and paste its
@@ -29,8 +29,8 @@ mailing-table-too-large =
     This file has more than { $size } of text. Open it, and copy and paste only the cells that you need.
 mailing-table-empty = This file is empty. Save the sheet with the recipients, and load that.
 mailing-table-several = The table is loaded from one file. Drop the letters on “Personal files”.
-mailing-workbook-loaded =
-    Numbers are read without their format. If a reference has lost its leading zeros, paste the cells instead.
+mailing-hidden-rows = Rows that were left out because your workbook hides or filters them: { $value }.
+mailing-hidden-columns = Hidden columns that were left out: { $value }.
 mailing-workbook-too-large =
     This workbook is too large. The limits are { $size }, { $unpacked } unpacked, 100 sheets and two million cells. Open
     it, and copy and paste only the cells that you need.
@@ -106,8 +106,8 @@ mailing-too-large =
     Together the letters exceed { $size }. Attachments for everybody count once for each letter. Divide the mailing.
 mailing-stray-quote = A quotation mark joins this row with the following ones. Remove it.
 mailing-unread-cell =
-    In column { $column }, the workbook has neither text nor a whole number, but for example a date or an error. Replace
-    “#?” in the table with the right text, or paste the cells instead.
+    In column { $column }, the workbook has a cell that cannot be read as you see it, such as a date, an amount or an
+    error. Replace “#?” in the table with the right text, or paste the cells instead.
 mailing-no-address =
     The e-mail address is missing. Add it, or delete the row and post this letter yourself: it will then be in no list.
 mailing-bad-address = “{ $entry }” is not a valid e-mail address. Each row needs exactly one.
@@ -143,12 +143,12 @@ mailing-doubt-insider =
 mailing-doubt-phone =
     These rows have different addresses but share a mobile number, which gets all their codes: { $rows }.
 mailing-doubt-address = These rows have different names but share an address, which gets all their letters: { $rows }.
-mailing-doubt-sorted =
-    In these rows, the file's name contains another row's reference and not their own: { $rows }. Check whether only one
-    column was sorted.
+mailing-doubt-swapped =
+    In these rows, the file's name contains another row's name or reference and not their own: { $rows }. Check that
+    nobody gets another person's file.
 mailing-doubt-equal = All personal files have the same content. Check that each recipient gets the right one.
-mailing-doubt-repeated =
-    For these rows, a letter with the same subject and reference is already on its way or was accepted: { $rows }.
+mailing-doubt-second = For these rows, a letter with the same subject is already on its way or was accepted: { $rows }.
+mailing-doubt-doubled = These rows send several letters to one address, and no reference tells them apart: { $rows }.
 mailing-doubt-colleague = A colleague already started a mailing with this subject on { $time }.
 mailing-doubt-twin = You already started a mailing with this subject on { $time }.
 mailing-confirm = I have checked this, and it is intended
@@ -159,6 +159,7 @@ mailing-open = Show the mailing
 mailing-status-waiting = Waiting to be sent
 mailing-progress = Sent: { $count } of { $total }
 mailing-progress-hint = You can close this page. Sending continues.
+mailing-still-leaving = Letters that are being handed to the mail server, and can no longer be stopped: { $count }.
 mailing-refresh = Update the list
 mailing-stop = Stop sending
 mailing-unsent =
@@ -216,14 +217,16 @@ mailing-withdraw-meaning =
     No further letters are sent, and those that nobody has accepted yet can no longer be opened. A withdrawal cannot be
     undone.
 mailing-withdraw-notify = Notify the recipients
+mailing-withdraw-unsigned =
+    Some letters have not been signed. Their files are deleted, so you have to print those from your own copies.
 mailing-downloads = Downloads
 mailing-passphrases = Passphrases (CSV)
 mailing-passphrases-hint =
     Each recipient needs a personal passphrase to accept. Download the list, and pass them on by phone or letter.
 mailing-paper = Letters for the post (ZIP)
 mailing-paper-hint =
-    For printing: those that were declined, undeliverable or not accepted in time, unless marked as handled, with a
-    list.
+    For printing: those that were declined, undeliverable, withdrawn or not accepted in time, unless marked as handled,
+    with a list.
 mailing-handled = Handled
 mailing-first-sent = First sent to { $recipient } ({ $status })
 mailing-partly-handled =
@@ -258,8 +261,8 @@ mailing-summary-ended = No letter of your mailing is open any more. This is the 
 mailing-summary-news = New problems:
 mailing-summary-more = Further letters with new problems: { $count }.
 mailing-summary-paper =
-    Letters that were declined, undeliverable or not accepted in time are ready in the portal, to be printed for the
-    post.
+    Letters that were declined, undeliverable, withdrawn or not accepted in time are ready in the portal, to be printed
+    for the post.
 mailing-file-until =
     The evidence of a mailing is not sent by e-mail. Please save “Certificates (ZIP)” from the portal by { $time }.
     After that, only your saved files prove what you wrote.

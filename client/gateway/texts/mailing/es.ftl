@@ -18,8 +18,8 @@ mailing-table-hint =
 mailing-table-upload = O cargue la tabla desde un archivo: .xlsx, .ods, CSV o TSV
 mailing-table-load = Cargar
 mailing-table-loaded =
-    Una tabla cargada desde un archivo incluye también las filas filtradas u ocultas en su hoja de cálculo. Compruebe
-    que cada fila deba recibir una carta.
+    Un archivo CSV o TSV incluye también las filas filtradas u ocultas en su hoja de cálculo. Compruebe que cada fila
+    deba recibir una carta, o cargue el propio libro.
 mailing-table-guessed = Si los acentos se ven mal, cargue el propio libro o guarde el archivo como «CSV UTF-8».
 mailing-table-unreadable =
     Este archivo no se puede leer como tabla. Ábralo y guárdelo sin contraseña como .xlsx u .ods, o copie y pegue sus
@@ -30,8 +30,8 @@ mailing-table-too-large =
     Este archivo tiene más de { $size } de texto. Ábralo, y copie y pegue solo las celdas necesarias.
 mailing-table-empty = Este archivo está vacío. Guarde la hoja con los destinatarios y cárguela.
 mailing-table-several = La tabla se carga desde un solo archivo. Suelte las cartas en «Archivos personales».
-mailing-workbook-loaded =
-    Los números se leen sin su formato. Si una referencia ha perdido sus ceros iniciales, pegue las celdas en su lugar.
+mailing-hidden-rows = Filas omitidas porque su libro las oculta o las filtra: { $value }.
+mailing-hidden-columns = Columnas ocultas que se han omitido: { $value }.
 mailing-workbook-too-large =
     Este libro es demasiado grande. Los límites son { $size }, { $unpacked } descomprimido, 100 hojas y dos millones de
     celdas. Ábralo, y copie y pegue solo las celdas necesarias.
@@ -108,8 +108,8 @@ mailing-too-large =
     En conjunto, las cartas superan { $size }. Los adjuntos para todos cuentan en cada carta. Divida el envío.
 mailing-stray-quote = Unas comillas unen esta fila con las siguientes. Quítelas.
 mailing-unread-cell =
-    En la columna { $column }, el libro no tiene texto ni un número entero, sino por ejemplo una fecha o un error.
-    Sustituya «#?» en la tabla por el texto correcto, o pegue las celdas en su lugar.
+    En la columna { $column }, el libro tiene una celda que no se puede leer tal como se ve, por ejemplo una fecha, un
+    importe o un error. Sustituya «#?» en la tabla por el texto correcto, o pegue las celdas en su lugar.
 mailing-no-address =
     Falta la dirección de correo. Añádala, o elimine la fila y envíe usted esta carta por correo postal: no figurará en
     ninguna lista.
@@ -152,13 +152,14 @@ mailing-doubt-phone =
     Estas filas tienen direcciones distintas pero el mismo número de móvil, que recibe todos sus códigos: { $rows }.
 mailing-doubt-address =
     Estas filas tienen nombres distintos pero la misma dirección, que recibe todas sus cartas: { $rows }.
-mailing-doubt-sorted =
-    En estas filas, el nombre del archivo contiene la referencia de otra fila y no la propia: { $rows }. Compruebe si se
-    ordenó una sola columna.
+mailing-doubt-swapped =
+    En estas filas, el nombre del archivo contiene el nombre o la referencia de otra fila y no los propios: { $rows }.
+    Compruebe que nadie reciba el archivo de otra persona.
 mailing-doubt-equal =
     Todos los archivos personales tienen el mismo contenido. Compruebe que cada destinatario recibe el correcto.
-mailing-doubt-repeated =
-    Para estas filas ya hay una carta en camino o aceptada con el mismo asunto y referencia: { $rows }.
+mailing-doubt-second = Para estas filas ya hay una carta en camino o aceptada con el mismo asunto: { $rows }.
+mailing-doubt-doubled =
+    Estas filas envían varias cartas a una misma dirección, y ninguna referencia las distingue: { $rows }.
 mailing-doubt-colleague = Otra persona ya inició un envío en serie con este asunto el { $time }.
 mailing-doubt-twin = Ya inició un envío en serie con este asunto el { $time }.
 mailing-confirm = Lo he comprobado y es intencionado
@@ -169,6 +170,7 @@ mailing-open = Ver el envío en serie
 mailing-status-waiting = Pendiente de envío
 mailing-progress = Enviadas: { $count } de { $total }
 mailing-progress-hint = Puede cerrar esta página. El envío continúa.
+mailing-still-leaving = Cartas que se están entregando al servidor de correo y ya no se pueden detener: { $count }.
 mailing-refresh = Actualizar la lista
 mailing-stop = Detener el envío
 mailing-unsent =
@@ -227,6 +229,8 @@ mailing-withdraw-title = ¿Retirar todas las cartas pendientes?
 mailing-withdraw-meaning =
     No se envían más cartas, y las que aún no se han aceptado ya no podrán abrirse. La retirada es definitiva.
 mailing-withdraw-notify = Avisar a los destinatarios
+mailing-withdraw-unsigned =
+    Algunas cartas no se han firmado. Sus archivos se eliminarán, así que imprímalas desde sus propias copias.
 mailing-downloads = Descargas
 mailing-passphrases = Frases de acceso (CSV)
 mailing-passphrases-hint =
@@ -234,7 +238,8 @@ mailing-passphrases-hint =
     carta.
 mailing-paper = Cartas para el correo postal (ZIP)
 mailing-paper-hint =
-    Para imprimir: las rechazadas, no entregables o no aceptadas a tiempo, salvo las ya resueltas, con una lista.
+    Para imprimir: las rechazadas, no entregables, retiradas o no aceptadas a tiempo, salvo las ya resueltas, con una
+    lista.
 mailing-handled = Resuelta
 mailing-first-sent = Enviada primero a { $recipient } ({ $status })
 mailing-partly-handled =
@@ -268,8 +273,8 @@ mailing-summary-ended = Ya no queda ninguna carta pendiente. Este es el resultad
 mailing-summary-news = Problemas nuevos:
 mailing-summary-more = Otras cartas con problemas nuevos: { $count }.
 mailing-summary-paper =
-    Las cartas rechazadas, no entregables o no aceptadas a tiempo están en el portal, listas para imprimir y enviar por
-    correo postal.
+    Las cartas rechazadas, no entregables, retiradas o no aceptadas a tiempo están en el portal, listas para imprimir y
+    enviar por correo postal.
 mailing-file-until =
     Las pruebas de un envío en serie no llegan por correo. Guarde «Certificados (ZIP)» desde el portal a más tardar el
     { $time }. Después, solo sus archivos probarán lo que escribió.

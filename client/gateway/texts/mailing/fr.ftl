@@ -18,8 +18,8 @@ mailing-table-hint =
 mailing-table-upload = Ou chargez le tableau depuis un fichier : .xlsx, .ods, CSV ou TSV
 mailing-table-load = Charger
 mailing-table-loaded =
-    Un tableau chargé depuis un fichier contient aussi les lignes filtrées ou masquées dans votre tableur. Vérifiez que
-    chaque ligne doit recevoir un courrier.
+    Un fichier CSV ou TSV contient aussi les lignes filtrées ou masquées dans votre tableur. Vérifiez que chaque ligne
+    doit recevoir un courrier, ou chargez le classeur lui-même.
 mailing-table-guessed =
     Si les accents s'affichent mal, chargez le classeur lui-même ou enregistrez le fichier au format « CSV UTF-8 ».
 mailing-table-unreadable =
@@ -32,8 +32,8 @@ mailing-table-too-large =
     Ce fichier contient plus de { $size } de texte. Ouvrez-le, puis copiez et collez seulement les cellules utiles.
 mailing-table-empty = Ce fichier est vide. Enregistrez la feuille des destinataires et chargez-la.
 mailing-table-several = Le tableau se charge depuis un seul fichier. Déposez les courriers sur « Fichiers personnels ».
-mailing-workbook-loaded =
-    Les nombres sont lus sans leur format. Si une référence a perdu ses zéros initiaux, collez plutôt les cellules.
+mailing-hidden-rows = Lignes omises parce que votre classeur les masque ou les filtre : { $value }.
+mailing-hidden-columns = Colonnes masquées qui ont été omises : { $value }.
 mailing-workbook-too-large =
     Ce classeur est trop volumineux. Les limites sont { $size }, { $unpacked } décompressé, 100 feuilles et deux
     millions de cellules. Ouvrez-le, puis copiez et collez seulement les cellules utiles.
@@ -111,8 +111,8 @@ mailing-too-large =
     publipostage.
 mailing-stray-quote = Un guillemet relie cette ligne aux suivantes. Supprimez-le.
 mailing-unread-cell =
-    Dans la colonne { $column }, le classeur ne contient ni texte ni nombre entier, mais par exemple une date ou une
-    erreur. Remplacez « #? » dans le tableau par le bon texte, ou collez plutôt les cellules.
+    Dans la colonne { $column }, une cellule du classeur ne peut pas être lue telle qu'elle s'affiche, par exemple une
+    date, un montant ou une erreur. Remplacez « #? » dans le tableau par le bon texte, ou collez plutôt les cellules.
 mailing-no-address =
     L'adresse e-mail manque. Ajoutez-la, ou supprimez la ligne et postez ce courrier vous-même : il ne figurera alors
     dans aucune liste.
@@ -156,12 +156,13 @@ mailing-doubt-phone =
     Ces lignes ont des adresses différentes mais un même numéro de portable, qui reçoit tous leurs codes : { $rows }.
 mailing-doubt-address =
     Ces lignes ont des noms différents mais une même adresse, qui reçoit tous leurs courriers : { $rows }.
-mailing-doubt-sorted =
-    Dans ces lignes, le nom du fichier contient la référence d'une autre ligne et non la leur : { $rows }. Vérifiez si
-    une seule colonne a été triée.
+mailing-doubt-swapped =
+    Dans ces lignes, le nom du fichier contient le nom ou la référence d'une autre ligne et non les leurs : { $rows }.
+    Vérifiez que personne ne reçoit le fichier d'un autre.
 mailing-doubt-equal = Tous les fichiers personnels ont le même contenu. Vérifiez que chaque destinataire reçoit le bon.
-mailing-doubt-repeated =
-    Pour ces lignes, un courrier avec le même objet et la même référence est déjà en route ou accepté : { $rows }.
+mailing-doubt-second = Pour ces lignes, un courrier avec le même objet est déjà en route ou accepté : { $rows }.
+mailing-doubt-doubled =
+    Ces lignes envoient plusieurs courriers à une même adresse, sans référence qui les distingue : { $rows }.
 mailing-doubt-colleague = Un collègue a déjà lancé un publipostage avec cet objet le { $time }.
 mailing-doubt-twin = Vous avez déjà lancé un publipostage avec cet objet le { $time }.
 mailing-confirm = J'ai vérifié, et c'est voulu
@@ -172,6 +173,8 @@ mailing-open = Voir le publipostage
 mailing-status-waiting = En attente d'envoi
 mailing-progress = Envoyés : { $count } sur { $total }
 mailing-progress-hint = Vous pouvez fermer cette page. L'envoi continue.
+mailing-still-leaving =
+    Courriers en cours de remise au serveur de messagerie, qui ne peuvent plus être arrêtés : { $count }.
 mailing-refresh = Actualiser la liste
 mailing-stop = Arrêter l'envoi
 mailing-unsent =
@@ -234,6 +237,9 @@ mailing-withdraw-meaning =
     Plus aucun courrier ne part, et ceux qui ne sont pas encore acceptés ne pourront plus être ouverts. Un retrait est
     définitif.
 mailing-withdraw-notify = Prévenir les destinataires
+mailing-withdraw-unsigned =
+    Certains courriers n'ont pas été signés. Leurs fichiers seront supprimés : imprimez-les à partir de vos propres
+    copies.
 mailing-downloads = Téléchargements
 mailing-passphrases = Phrases secrètes (CSV)
 mailing-passphrases-hint =
@@ -241,7 +247,8 @@ mailing-passphrases-hint =
     téléphone ou par courrier.
 mailing-paper = Courriers à envoyer par la poste (ZIP)
 mailing-paper-hint =
-    À imprimer : ceux qui sont refusés, non distribuables ou non réclamés, sauf ceux déjà traités, avec une liste.
+    À imprimer : ceux qui sont refusés, non distribuables, retirés ou non réclamés, sauf ceux déjà traités, avec une
+    liste.
 mailing-handled = Traité
 mailing-first-sent = D'abord envoyé à { $recipient } ({ $status })
 mailing-partly-handled =
@@ -277,7 +284,8 @@ mailing-summary-ended = Plus aucun courrier de votre publipostage n'est en atten
 mailing-summary-news = Nouveaux problèmes :
 mailing-summary-more = Autres courriers avec de nouveaux problèmes : { $count }.
 mailing-summary-paper =
-    Les courriers refusés, non distribuables ou non réclamés sont prêts dans le portail, à imprimer pour la poste.
+    Les courriers refusés, non distribuables, retirés ou non réclamés sont prêts dans le portail, à imprimer pour la
+    poste.
 mailing-file-until =
     Les preuves d'un publipostage ne sont pas envoyées par e-mail. Enregistrez « Attestations (ZIP) » depuis le portail
     au plus tard le { $time }. Ensuite, seuls vos fichiers prouveront ce que vous avez écrit.

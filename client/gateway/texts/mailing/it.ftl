@@ -17,8 +17,8 @@ mailing-table-hint =
 mailing-table-upload = Oppure carichi la tabella da un file: .xlsx, .ods, CSV o TSV
 mailing-table-load = Carica
 mailing-table-loaded =
-    Una tabella caricata da un file contiene anche le righe filtrate o nascoste nel foglio di calcolo. Verifichi che
-    ogni riga debba ricevere una lettera.
+    Un file CSV o TSV contiene anche le righe filtrate o nascoste nel foglio di calcolo. Verifichi che ogni riga debba
+    ricevere una lettera, o carichi la cartella di lavoro stessa.
 mailing-table-guessed =
     Se le lettere accentate appaiono errate, carichi la cartella di lavoro o salvi il file come «CSV UTF-8».
 mailing-table-unreadable =
@@ -31,8 +31,8 @@ mailing-table-too-large =
     Questo file contiene più di { $size } di testo. Lo apra, poi copi e incolli solo le celle necessarie.
 mailing-table-empty = Questo file è vuoto. Salvi il foglio con i destinatari e lo carichi.
 mailing-table-several = La tabella si carica da un solo file. Trascini le lettere su «File personali».
-mailing-workbook-loaded =
-    I numeri sono letti senza il loro formato. Se un riferimento ha perso gli zeri iniziali, incolli invece le celle.
+mailing-hidden-rows = Righe omesse perché nascoste o filtrate nella cartella di lavoro: { $value }.
+mailing-hidden-columns = Colonne nascoste che sono state omesse: { $value }.
 mailing-workbook-too-large =
     Questa cartella di lavoro è troppo grande. I limiti sono { $size }, { $unpacked } decompressa, 100 fogli e due
     milioni di celle. La apra, poi copi e incolli solo le celle necessarie.
@@ -105,8 +105,8 @@ mailing-too-large =
     Insieme le lettere superano { $size }. Gli allegati per tutti contano per ogni lettera. Suddivida l'invio.
 mailing-stray-quote = Delle virgolette uniscono questa riga alle successive. Le rimuova.
 mailing-unread-cell =
-    Nella colonna { $column } la cartella non contiene né testo né un numero intero, ma ad esempio una data o un errore.
-    Sostituisca «#?» nella tabella con il testo giusto, oppure incolli le celle.
+    Nella colonna { $column } la cartella ha una cella che non si può leggere così come appare, ad esempio una data, un
+    importo o un errore. Sostituisca «#?» nella tabella con il testo giusto, oppure incolli le celle.
 mailing-no-address =
     Manca l'indirizzo e-mail. Lo aggiunga, oppure elimini la riga e spedisca Lei questa lettera per posta: non comparirà
     in nessun elenco.
@@ -147,13 +147,14 @@ mailing-doubt-phone =
     Queste righe hanno indirizzi diversi ma lo stesso numero di cellulare, che riceve tutti i loro codici: { $rows }.
 mailing-doubt-address =
     Queste righe hanno nomi diversi ma lo stesso indirizzo, che riceve tutte le loro lettere: { $rows }.
-mailing-doubt-sorted =
-    In queste righe il nome del file contiene il riferimento di un'altra riga e non il proprio: { $rows }. Verifichi se
-    è stata ordinata una sola colonna.
+mailing-doubt-swapped =
+    In queste righe il nome del file contiene il nome o il riferimento di un'altra riga e non i propri: { $rows }.
+    Verifichi che nessuno riceva il file di un'altra persona.
 mailing-doubt-equal =
     Tutti i file personali hanno lo stesso contenuto. Verifichi che ogni destinatario riceva quello giusto.
-mailing-doubt-repeated =
-    Per queste righe una lettera con lo stesso oggetto e riferimento è già in viaggio o accettata: { $rows }.
+mailing-doubt-second = Per queste righe una lettera con lo stesso oggetto è già in viaggio o accettata: { $rows }.
+mailing-doubt-doubled =
+    Queste righe inviano più lettere allo stesso indirizzo, e nessun riferimento le distingue: { $rows }.
 mailing-doubt-colleague = Un collega ha già avviato un invio in serie con questo oggetto in data { $time }.
 mailing-doubt-twin = Ha già avviato un invio in serie con questo oggetto in data { $time }.
 mailing-confirm = Ho verificato, ed è intenzionale
@@ -164,6 +165,7 @@ mailing-open = Mostra l'invio in serie
 mailing-status-waiting = In attesa di invio
 mailing-progress = Inviate: { $count } di { $total }
 mailing-progress-hint = Può chiudere questa pagina. L'invio prosegue.
+mailing-still-leaving = Lettere in corso di consegna al server di posta, che non si possono più fermare: { $count }.
 mailing-refresh = Aggiorna l'elenco
 mailing-stop = Interrompi l'invio
 mailing-unsent =
@@ -222,6 +224,8 @@ mailing-withdraw-title = Ritirare tutte le lettere aperte?
 mailing-withdraw-meaning =
     Non partono altre lettere e quelle non ancora accettate non si potranno più aprire. Il ritiro è definitivo.
 mailing-withdraw-notify = Avvisa i destinatari
+mailing-withdraw-unsigned =
+    Alcune lettere non sono state firmate. I loro file saranno eliminati: le stampi dalle Sue copie.
 mailing-downloads = Download
 mailing-passphrases = Parole d'ordine (CSV)
 mailing-passphrases-hint =
@@ -229,7 +233,8 @@ mailing-passphrases-hint =
     telefono o per lettera.
 mailing-paper = Lettere da spedire per posta (ZIP)
 mailing-paper-hint =
-    Da stampare: quelle rifiutate, non recapitabili o non accettate in tempo, tranne quelle già gestite, con un elenco.
+    Da stampare: quelle rifiutate, non recapitabili, ritirate o non accettate in tempo, tranne quelle già gestite, con
+    un elenco.
 mailing-handled = Gestita
 mailing-first-sent = Inviata dapprima a { $recipient } ({ $status })
 mailing-partly-handled =
@@ -262,7 +267,8 @@ mailing-summary-ended = Nessuna lettera del suo invio è più aperta. Questo è 
 mailing-summary-news = Nuovi problemi:
 mailing-summary-more = Altre lettere con nuovi problemi: { $count }.
 mailing-summary-paper =
-    Le lettere rifiutate, non recapitabili o non accettate in tempo sono pronte nel portale, da stampare per la posta.
+    Le lettere rifiutate, non recapitabili, ritirate o non accettate in tempo sono pronte nel portale, da stampare per
+    la posta.
 mailing-file-until =
     Le prove di un invio in serie non arrivano per e-mail. Salvi «Certificati (ZIP)» dal portale entro il { $time }. In
     seguito solo i file salvati proveranno ciò che ha scritto.

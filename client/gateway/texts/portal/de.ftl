@@ -100,6 +100,14 @@ portal-replaces = Dies ersetzt das Schreiben an { $recipient }
 portal-replaces-hint =
     Es gilt dann als erledigt und entfällt beim Postversand. Lassen Sie das Kästchen leer, wenn Sie an jemand anderen
     schreiben.
+portal-replace-question =
+    Das kopierte Schreiben an { $recipient } kann noch angenommen und gelesen werden. Was soll damit geschehen?
+portal-replace-withdraw = Zurückziehen: Dieses Schreiben ersetzt es
+portal-replace-keep = Offen lassen, obwohl dieses Schreiben es ersetzt
+portal-replace-separate = Offen lassen: Dies ist ein eigenes Schreiben
+portal-replace-late =
+    Es wurde nichts gesendet. Das Schreiben an { $recipient } wurde inzwischen angenommen und lässt sich nicht mehr
+    zurückziehen oder ersetzen. Sie können dieses trotzdem senden.
 portal-send = Einschreiben senden
 portal-edit = Bearbeiten
 portal-sending =
@@ -151,6 +159,7 @@ portal-quota =
     Der Speicherplatz Ihrer Organisation reicht für dieses Einschreiben nicht aus. Senden Sie kleinere Dateien, oder
     wenden Sie sich an unseren Support.
 portal-upload-failed = Das Hochladen wurde nicht abgeschlossen. Bitte wählen Sie die Datei erneut.
+portal-upload-omit = Ohne diese Dateien fortfahren
 portal-upload-folder = Ein Ordner lässt sich nicht hinzufügen. Öffnen Sie den Ordner und wählen Sie seine Dateien aus.
 portal-offline = Der Entwurf konnte nicht gespeichert werden. Lassen Sie diese Seite offen und versuchen Sie es erneut.
 portal-too-many-drafts =
@@ -185,7 +194,7 @@ portal-doubt-domain = Bitte prüfen Sie { $address }. Meinten Sie { $domain }?
 portal-doubt-colleague =
     Sie schreiben an Ihre eigene Organisation. Diese kann das Einschreiben lesen und zurückziehen, ohne es anzunehmen.
     Wenn es darauf ankommt, senden Sie es von einer externen Adresse.
-portal-doubt-open = Ein Einschreiben mit diesem Betreff und Aktenzeichen ist bereits an { $recipient } unterwegs.
+portal-doubt-second = Ein Schreiben mit diesem Betreff ist bereits an { $recipient } unterwegs oder wurde angenommen.
 portal-doubt-open-link = Einschreiben anzeigen
 portal-interrupted =
     Der Versand wurde unterbrochen. Senden Sie den Entwurf unverändert erneut: Niemand erhält ihn doppelt.
@@ -238,9 +247,13 @@ portal-no-mails-hint = Alles, was Sie senden, erscheint hier mit Status und Nach
 portal-no-match = Keine passenden Einschreiben
 portal-no-match-hint =
     Geben Sie ganze Wörter des Aktenzeichens in ihrer Reihenfolge oder alle 16 Zeichen der Sendungsnummer ein.
+portal-no-match-recipient =
+    Geben Sie ganze Wörter des Namens, die ganze Adresse oder einen Teil der Adresse vor dem @ ein.
+portal-no-match-subject = Betreff und Nachricht werden nicht durchsucht.
 portal-status-sealed = Wird gesendet
 portal-status-sent = Annahme ausstehend
 portal-status-problem = Zustellung prüfen
+portal-status-withdrawing = Wird zurückgezogen
 portal-ends = Frist endet { $remaining }
 portal-decided = Datum des Ergebnisses
 portal-recipient-name = Name des Empfängers
@@ -266,6 +279,7 @@ portal-letter-simplified =
 portal-back = Zurück
 portal-again = Erneut senden
 portal-sent-again = Erneut gesendet an { $recipient }, Sendungsnummer { $number } ({ $status })
+portal-replacement-of = Ersetzt das Schreiben an { $recipient }, Sendungsnummer { $number } ({ $status })
 portal-again-simplified =
     Das Original wurde als unformatierter Text übernommen. Bitte prüfen Sie, ob die Nachricht vollständig ist.
 portal-again-options =
@@ -278,16 +292,16 @@ portal-attention-open =
     Weg.
 portal-attention-ended =
     Dieses Einschreiben wurde nicht angenommen. Senden Sie es bei Bedarf erneut oder auf anderem Weg.
-portal-bounced =
-    Die Einladung an { $recipient } war nicht zustellbar. Prüfen Sie die Adresse und senden Sie das Einschreiben erneut
-    oder auf anderem Weg.
-portal-bounced-full =
-    Die Einladung war nicht zustellbar, weil das Postfach von { $recipient } voll ist. Senden Sie das Einschreiben
-    später erneut oder auf anderem Weg.
-portal-bounced-refused =
-    Ein Mailserver hat die Einladung an { $recipient } abgewiesen. Stellen Sie das Schreiben auf anderem Weg zu, oder
-    wenden Sie sich an unseren Support.
+portal-undelivered = Die Einladung an { $recipient } konnte nicht zugestellt werden.
+portal-letter-gone =
+    Wir bewahren dieses Schreiben nicht mehr auf. Verfassen Sie bei Bedarf ein neues, oder stellen Sie es auf anderem
+    Weg zu.
 portal-attention-replaced = Dieses Schreiben wurde nicht angenommen, aber bereits erneut gesendet.
+portal-replaced-open =
+    Dieses Schreiben wurde ersetzt, aber { $recipient } kann es noch annehmen und lesen. Ziehen Sie es zurück, um das zu
+    verhindern.
+portal-replaced-accepted =
+    { $recipient } hat das ersetzte Schreiben angenommen und kann es lesen. Es lässt sich nicht mehr zurückziehen.
 portal-dismiss = Als erledigt markieren
 portal-evidence = Nachweise
 portal-evidence-later = Der Zustellnachweis steht hier bereit, sobald ein Ergebnis vorliegt.

@@ -94,6 +94,14 @@ portal-replaces = This replaces the mail to { $recipient }
 portal-replaces-hint =
     That mail is then marked as handled, and left out of the letters for the post. Leave the box empty if you are
     writing to somebody else.
+portal-replace-question =
+    The mail to { $recipient } that you copied can still be accepted and read. What should happen to it?
+portal-replace-withdraw = Withdraw it: this mail replaces it
+portal-replace-keep = Keep it open, although this mail replaces it
+portal-replace-separate = Keep it open: this is a separate letter
+portal-replace-late =
+    Nothing was sent. The mail to { $recipient } has been accepted in the meantime, so it can no longer be withdrawn or
+    replaced. You can still send this one.
 portal-send = Send certified mail
 portal-edit = Edit
 portal-sending = Your mail is being encrypted. Large files can take a few minutes. This page will show the result.
@@ -135,6 +143,7 @@ portal-daily-limit =
 portal-quota =
     Your organisation does not have enough storage left for this mail. Send smaller files, or contact our support.
 portal-upload-failed = The upload was not completed. Please select the file again.
+portal-upload-omit = Continue without these files
 portal-upload-folder = A folder cannot be added. Open the folder, and select its files.
 portal-offline = The draft could not be saved. Leave this page open and try again.
 portal-too-many-drafts = You already have { $limit } drafts. Delete one in another tab, then try again.
@@ -163,7 +172,7 @@ portal-doubt-domain = Please check { $address }. Did you mean { $domain }?
 portal-doubt-colleague =
     You are writing to your own organisation. It can read and withdraw this mail without accepting it. If that matters,
     send it from an address elsewhere.
-portal-doubt-open = A mail with this subject and reference is already on its way to { $recipient }.
+portal-doubt-second = A letter with this subject is already on its way to { $recipient }, or was accepted.
 portal-doubt-open-link = Show that mail
 portal-interrupted = Sending was interrupted. Send the draft again unchanged: nobody will receive it twice.
 portal-partly-sent = Already sent to { $recipients }. These recipients will not receive it again.
@@ -209,9 +218,12 @@ portal-no-mails = No certified mail yet
 portal-no-mails-hint = Everything you send appears here with its status and evidence.
 portal-no-match = No mail matches your search
 portal-no-match-hint = Enter whole words of the reference in their order, or all 16 characters of the mail number.
+portal-no-match-recipient = Enter whole words of the name, the whole address, or a part of the address before the @.
+portal-no-match-subject = Subjects and messages are not searched.
 portal-status-sealed = Sending
 portal-status-sent = Awaiting acceptance
 portal-status-problem = Check delivery
+portal-status-withdrawing = Being withdrawn
 portal-ends = Deadline { $remaining }
 portal-decided = Date of outcome
 portal-recipient-name = Recipient's name
@@ -236,6 +248,7 @@ portal-letter-simplified = This page shows plain text only. Download the letter 
 portal-back = Back
 portal-again = Send again
 portal-sent-again = Sent again to { $recipient }, mail number { $number } ({ $status })
+portal-replacement-of = Replaces the mail to { $recipient }, mail number { $number } ({ $status })
 portal-again-simplified = The original was copied as plain text. Please check that the message is complete.
 portal-again-options = Not all options were copied, such as a reply address or reminders after the new deadline.
 portal-again-check =
@@ -243,15 +256,13 @@ portal-again-check =
 portal-attention-open =
     There is a report on this delivery: see the timeline. If it is urgent, contact the recipient another way.
 portal-attention-ended = This mail was not accepted. You may need to send it again or deliver it another way.
-portal-bounced =
-    The invitation could not be delivered to { $recipient }. Check the address and send the mail again, or deliver it
-    another way.
-portal-bounced-full =
-    The invitation could not be delivered, because the mailbox of { $recipient } is full. Send the mail again later, or
-    deliver it another way.
-portal-bounced-refused =
-    A mail server refused the invitation to { $recipient }. Deliver the letter another way, or contact our support.
+portal-undelivered = The invitation could not be delivered to { $recipient }.
+portal-letter-gone = We no longer keep this letter. If it is still needed, write a new mail or deliver it another way.
 portal-attention-replaced = This mail was not accepted, but has already been sent again.
+portal-replaced-open =
+    This mail was replaced, but { $recipient } can still accept and read it. To prevent that, withdraw it.
+portal-replaced-accepted =
+    { $recipient } has accepted the mail that you replaced, and can read it. It can no longer be withdrawn.
 portal-dismiss = Mark as handled
 portal-evidence = Evidence
 portal-evidence-later = The delivery certificate will be available here once the mail has an outcome.

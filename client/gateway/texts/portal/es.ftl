@@ -94,6 +94,14 @@ portal-replaces = Este correo sustituye al enviado a { $recipient }
 portal-replaces-hint =
     El original se marca como resuelto y se excluye de las cartas para el correo postal. Deje la casilla vacía si
     escribe a otra persona.
+portal-replace-question =
+    El correo a { $recipient } que ha copiado aún se puede aceptar y leer. ¿Qué desea hacer con él?
+portal-replace-withdraw = Retirarlo: este correo lo sustituye
+portal-replace-keep = Dejarlo abierto, aunque este correo lo sustituye
+portal-replace-separate = Dejarlo abierto: esta es otra carta
+portal-replace-late =
+    No se ha enviado nada. Entretanto se ha aceptado el correo a { $recipient }, que ya no se puede retirar ni
+    sustituir. Aun así puede enviar este.
 portal-send = Enviar correo certificado
 portal-edit = Editar
 portal-sending =
@@ -139,6 +147,7 @@ portal-quota =
     Su organización no tiene espacio suficiente para este correo. Envíe archivos más pequeños o contacte con nuestro
     soporte.
 portal-upload-failed = La carga no se ha completado. Vuelva a seleccionar el archivo.
+portal-upload-omit = Continuar sin estos archivos
 portal-upload-folder = No se puede añadir una carpeta. Abra la carpeta y seleccione sus archivos.
 portal-offline = No se ha podido guardar el borrador. Deje esta página abierta e inténtelo de nuevo.
 portal-too-many-drafts = Ya tiene { $limit } borradores. Elimine uno en otra pestaña e inténtelo de nuevo.
@@ -171,7 +180,7 @@ portal-doubt-domain = Compruebe { $address }. ¿Quería decir { $domain }?
 portal-doubt-colleague =
     Escribe a su propia organización, que puede leer y retirar este correo sin aceptarlo. Si eso importa, envíelo desde
     una dirección externa.
-portal-doubt-open = Ya hay un correo con este asunto y esta referencia en camino a { $recipient }.
+portal-doubt-second = Ya hay una carta con este asunto en camino a { $recipient }, o ya se aceptó.
 portal-doubt-open-link = Ver ese correo
 portal-interrupted = El envío se ha interrumpido. Envíe de nuevo el borrador sin cambios: nadie lo recibirá dos veces.
 portal-partly-sent = Ya enviado a { $recipients }. Estos destinatarios no lo recibirán de nuevo.
@@ -218,9 +227,13 @@ portal-no-mails = Aún no hay correos certificados
 portal-no-mails-hint = Todo lo que envíe aparecerá aquí con su estado y sus pruebas.
 portal-no-match = Ningún correo coincide con la búsqueda
 portal-no-match-hint = Indique palabras enteras de la referencia, en su orden, o los 16 caracteres del número de envío.
+portal-no-match-recipient =
+    Indique palabras enteras del nombre, la dirección completa o una parte de la dirección antes de la @.
+portal-no-match-subject = No se busca en el asunto ni en el mensaje.
 portal-status-sealed = Enviando
 portal-status-sent = Pendiente de aceptación
 portal-status-problem = Revisar la entrega
+portal-status-withdrawing = Retirada en curso
 portal-ends = Vence { $remaining }
 portal-decided = Fecha del resultado
 portal-recipient-name = Nombre del destinatario
@@ -245,6 +258,7 @@ portal-letter-simplified = Esta página solo muestra texto sin formato. Descargu
 portal-back = Volver
 portal-again = Enviar de nuevo
 portal-sent-again = Enviado de nuevo a { $recipient }, número de envío { $number } ({ $status })
+portal-replacement-of = Sustituye al correo a { $recipient }, número de envío { $number } ({ $status })
 portal-again-simplified = El original se ha copiado como texto sin formato. Compruebe que el mensaje esté completo.
 portal-again-options =
     No se han copiado todas las opciones, como una dirección de respuesta o recordatorios posteriores al nuevo plazo.
@@ -254,16 +268,13 @@ portal-again-check =
 portal-attention-open =
     Hay un aviso sobre esta entrega: consulte el historial. Si es urgente, contacte con el destinatario por otra vía.
 portal-attention-ended = Este correo no se ha aceptado. Si es necesario, envíelo de nuevo o por otra vía.
-portal-bounced =
-    No se pudo entregar la invitación a { $recipient }. Compruebe la dirección y envíe el correo de nuevo, o por otra
-    vía.
-portal-bounced-full =
-    No se pudo entregar la invitación porque el buzón de { $recipient } está lleno. Envíe el correo de nuevo más tarde,
-    o por otra vía.
-portal-bounced-refused =
-    Un servidor de correo ha rechazado la invitación a { $recipient }. Envíe la carta por otra vía, o contacte con
-    nuestro soporte.
+portal-undelivered = No se pudo entregar la invitación a { $recipient }.
+portal-letter-gone = Ya no conservamos esta carta. Si aún es necesaria, redacte un correo nuevo o envíela por otra vía.
 portal-attention-replaced = Este correo no se ha aceptado, pero ya se ha enviado de nuevo.
+portal-replaced-open =
+    Este correo se ha sustituido, pero { $recipient } aún puede aceptarlo y leerlo. Para evitarlo, retírelo.
+portal-replaced-accepted =
+    { $recipient } ha aceptado el correo que usted sustituyó y puede leerlo. Ya no se puede retirar.
 portal-dismiss = Marcar como resuelto
 portal-evidence = Pruebas
 portal-evidence-later = El certificado de entrega estará disponible aquí cuando haya un resultado.

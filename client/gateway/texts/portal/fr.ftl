@@ -100,6 +100,14 @@ portal-replaces = Ce courrier remplace celui à { $recipient }
 portal-replaces-hint =
     L'original est alors marqué comme traité et exclu des courriers à envoyer par la poste. Laissez la case vide si vous
     écrivez à quelqu'un d'autre.
+portal-replace-question =
+    Le courrier à { $recipient } que vous avez copié peut encore être accepté et lu. Que doit-il devenir ?
+portal-replace-withdraw = Le retirer : ce courrier le remplace
+portal-replace-keep = Le laisser ouvert, bien que ce courrier le remplace
+portal-replace-separate = Le laisser ouvert : ceci est un courrier distinct
+portal-replace-late =
+    Rien n'a été envoyé. Le courrier à { $recipient } a été accepté entre-temps et ne peut plus être retiré ni remplacé.
+    Vous pouvez tout de même envoyer celui-ci.
 portal-send = Envoyer le recommandé
 portal-edit = Modifier
 portal-sending =
@@ -150,6 +158,7 @@ portal-quota =
     Votre organisation n'a plus assez d'espace pour ce courrier. Envoyez des fichiers plus petits ou contactez notre
     assistance.
 portal-upload-failed = Le transfert n'a pas abouti. Veuillez sélectionner à nouveau le fichier.
+portal-upload-omit = Continuer sans ces fichiers
 portal-upload-folder = Un dossier ne peut pas être ajouté. Ouvrez le dossier et sélectionnez ses fichiers.
 portal-offline = Le brouillon n'a pas pu être enregistré. Laissez cette page ouverte et réessayez.
 portal-too-many-drafts = Vous avez déjà { $limit } brouillons. Supprimez-en un dans un autre onglet, puis réessayez.
@@ -181,7 +190,7 @@ portal-doubt-domain = Veuillez vérifier { $address }. Vouliez-vous dire { $doma
 portal-doubt-colleague =
     Vous écrivez à votre propre organisation. Elle peut lire et retirer ce courrier sans l'accepter. Si cela importe,
     envoyez-le depuis une adresse extérieure.
-portal-doubt-open = Un courrier avec cet objet et cette référence est déjà en route vers { $recipient }.
+portal-doubt-second = Un courrier avec cet objet est déjà en route vers { $recipient }, ou a été accepté.
 portal-doubt-open-link = Afficher ce courrier
 portal-interrupted =
     L'envoi a été interrompu. Renvoyez le brouillon sans le modifier : personne ne le recevra deux fois.
@@ -231,9 +240,12 @@ portal-no-mails-hint = Tous vos envois apparaissent ici avec leur statut et leur
 portal-no-match = Aucun courrier ne correspond
 portal-no-match-hint =
     Saisissez des mots entiers de la référence, dans l'ordre, ou les 16 caractères du numéro de l'envoi.
+portal-no-match-recipient = Saisissez des mots entiers du nom, l'adresse complète ou une partie de l'adresse avant le @.
+portal-no-match-subject = La recherche ne porte ni sur l'objet ni sur le message.
 portal-status-sealed = Envoi en cours
 portal-status-sent = En attente d'acceptation
 portal-status-problem = Distribution à vérifier
+portal-status-withdrawing = Retrait en cours
 portal-ends = Échéance { $remaining }
 portal-decided = Date du résultat
 portal-recipient-name = Nom du destinataire
@@ -258,6 +270,7 @@ portal-letter-simplified = Cette page n'affiche que le texte brut. Téléchargez
 portal-back = Retour
 portal-again = Renvoyer
 portal-sent-again = Renvoyé à { $recipient }, numéro de l'envoi { $number } ({ $status })
+portal-replacement-of = Remplace le courrier à { $recipient }, numéro d'envoi { $number } ({ $status })
 portal-again-simplified = L'original a été repris en texte brut. Veuillez vérifier que le message est complet.
 portal-again-options =
     Certaines options n'ont pas été reprises, comme une adresse de réponse ou des rappels après le nouveau délai.
@@ -268,16 +281,13 @@ portal-attention-open =
     Un signalement concerne cette distribution : voir l'historique. En cas d'urgence, contactez le destinataire
     autrement.
 portal-attention-ended = Ce courrier n'a pas été accepté. Au besoin, renvoyez-le ou utilisez un autre moyen.
-portal-bounced =
-    L'invitation n'a pas pu être remise à { $recipient }. Vérifiez l'adresse et renvoyez le courrier, ou utilisez un
-    autre moyen.
-portal-bounced-full =
-    L'invitation n'a pas pu être remise, car la boîte de { $recipient } est pleine. Renvoyez le courrier plus tard, ou
-    utilisez un autre moyen.
-portal-bounced-refused =
-    Un serveur de messagerie a refusé l'invitation à { $recipient }. Utilisez un autre moyen, ou contactez notre
-    assistance.
+portal-undelivered = L'invitation n'a pas pu être remise à { $recipient }.
+portal-letter-gone = Nous ne conservons plus ce courrier. Au besoin, rédigez-en un nouveau ou utilisez un autre moyen.
 portal-attention-replaced = Ce courrier n'a pas été accepté, mais il a déjà été renvoyé.
+portal-replaced-open =
+    Ce courrier a été remplacé, mais { $recipient } peut encore l'accepter et le lire. Pour l'éviter, retirez-le.
+portal-replaced-accepted =
+    { $recipient } a accepté le courrier que vous avez remplacé et peut le lire. Il ne peut plus être retiré.
 portal-dismiss = Marquer comme traité
 portal-evidence = Preuves
 portal-evidence-later = L'attestation de distribution sera disponible ici dès que l'issue sera connue.

@@ -94,6 +94,14 @@ portal-replaces = Questa lettera sostituisce quella a { $recipient }
 portal-replaces-hint =
     L'originale viene segnato come gestito ed escluso dalle lettere da spedire per posta. Lasci vuota la casella se
     scrive a un'altra persona.
+portal-replace-question =
+    La lettera a { $recipient } che ha copiato può ancora essere accettata e letta. Che cosa desidera farne?
+portal-replace-withdraw = Ritirarla: questa lettera la sostituisce
+portal-replace-keep = Lasciarla aperta, anche se questa lettera la sostituisce
+portal-replace-separate = Lasciarla aperta: questa è una lettera distinta
+portal-replace-late =
+    Non è stato inviato nulla. Nel frattempo la lettera a { $recipient } è stata accettata e non può più essere ritirata
+    né sostituita. Può comunque inviare questa.
 portal-send = Invia la raccomandata
 portal-edit = Modifica
 portal-sending =
@@ -141,6 +149,7 @@ portal-quota =
     La sua organizzazione non ha spazio sufficiente per questa raccomandata. Invii file più piccoli o contatti la nostra
     assistenza.
 portal-upload-failed = Il caricamento non è stato completato. Selezioni di nuovo il file.
+portal-upload-omit = Continua senza questi file
 portal-upload-folder = Non è possibile aggiungere una cartella. Apra la cartella e selezioni i file che contiene.
 portal-offline = Impossibile salvare la bozza. Lasci aperta questa pagina e riprovi.
 portal-too-many-drafts = Ha già { $limit } bozze. Ne elimini una in un'altra scheda e riprovi.
@@ -173,7 +182,7 @@ portal-doubt-domain = Verifichi { $address }. Intendeva { $domain }?
 portal-doubt-colleague =
     Sta scrivendo alla sua organizzazione, che può leggere e ritirare questa raccomandata senza accettarla. Se ciò è
     rilevante, la invii da un indirizzo esterno.
-portal-doubt-open = Una raccomandata con questo oggetto e riferimento è già in viaggio verso { $recipient }.
+portal-doubt-second = Una lettera con questo oggetto è già in viaggio verso { $recipient }, o è stata accettata.
 portal-doubt-open-link = Mostra la raccomandata
 portal-interrupted = L'invio è stato interrotto. Invii di nuovo la bozza senza modifiche: nessuno la riceverà due volte.
 portal-partly-sent = Già inviata a { $recipients }. Questi destinatari non la riceveranno di nuovo.
@@ -218,9 +227,13 @@ portal-no-mails = Ancora nessuna raccomandata
 portal-no-mails-hint = Tutto ciò che invia compare qui con stato e prove.
 portal-no-match = Nessuna raccomandata corrisponde
 portal-no-match-hint = Inserisca parole intere del riferimento, nel loro ordine, o i 16 caratteri del numero dell'invio.
+portal-no-match-recipient =
+    Inserisca parole intere del nome, l'indirizzo completo o una parte dell'indirizzo prima della @.
+portal-no-match-subject = La ricerca non comprende l'oggetto né il messaggio.
 portal-status-sealed = Invio in corso
 portal-status-sent = In attesa di accettazione
 portal-status-problem = Verificare la consegna
+portal-status-withdrawing = Ritiro in corso
 portal-ends = Scade { $remaining }
 portal-decided = Data dell'esito
 portal-recipient-name = Nome del destinatario
@@ -246,6 +259,7 @@ portal-letter-simplified =
 portal-back = Indietro
 portal-again = Invia di nuovo
 portal-sent-again = Inviata di nuovo a { $recipient }, numero dell'invio { $number } ({ $status })
+portal-replacement-of = Sostituisce la lettera a { $recipient }, numero dell'invio { $number } ({ $status })
 portal-again-simplified = L'originale è stato copiato come testo semplice. Verifichi che il messaggio sia completo.
 portal-again-options =
     Alcune opzioni non sono state copiate, come un indirizzo di risposta o i promemoria successivi alla nuova scadenza.
@@ -255,16 +269,14 @@ portal-again-check =
 portal-attention-open =
     C'è una segnalazione su questa consegna: veda la cronologia. Se è urgente, contatti il destinatario in altro modo.
 portal-attention-ended = Questa raccomandata non è stata accettata. Se necessario, la invii di nuovo o in altro modo.
-portal-bounced =
-    Impossibile recapitare l'invito a { $recipient }. Verifichi l'indirizzo e invii di nuovo la raccomandata, o la invii
-    in altro modo.
-portal-bounced-full =
-    Impossibile recapitare l'invito, perché la casella di { $recipient } è piena. Invii di nuovo la raccomandata più
-    tardi, o in altro modo.
-portal-bounced-refused =
-    Un server di posta ha rifiutato l'invito a { $recipient }. Invii la lettera in altro modo, o contatti la nostra
-    assistenza.
+portal-undelivered = Impossibile recapitare l'invito a { $recipient }.
+portal-letter-gone =
+    Non conserviamo più questa lettera. Se serve ancora, ne scriva una nuova o la recapiti in altro modo.
 portal-attention-replaced = Questa lettera non è stata accettata, ma è già stata inviata di nuovo.
+portal-replaced-open =
+    Questa lettera è stata sostituita, ma { $recipient } può ancora accettarla e leggerla. Per evitarlo, la ritiri.
+portal-replaced-accepted =
+    { $recipient } ha accettato la lettera sostituita e può leggerla. Non è più possibile ritirarla.
 portal-dismiss = Segna come gestita
 portal-evidence = Prove
 portal-evidence-later = Il certificato di consegna sarà disponibile qui non appena ci sarà un esito.

@@ -2,7 +2,8 @@
 
 use fairpost::{Protocol, Timestamp, Verdict};
 
-use crate::model::{Mail, MailForPickup, Stage};
+use crate::model::mail_status::{MailFacts, MailStatus, State};
+use crate::model::{Mail, MailForPickup};
 
 /// A mail's state from the recipient's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,12 +28,12 @@ impl MailState {
             None => {}
         }
         // The sender's record of the mail may have a verdict that the recipient's lacks.
-        match sent_mail.map(|mail| mail.stage) {
-            Some(Stage::Accepted) => Self::Accepted,
-            Some(Stage::Refused) => Self::Ended(Verdict::Refused),
-            Some(Stage::Expired) => Self::Ended(Verdict::Expired),
-            Some(Stage::Withdrawn | Stage::Undeliverable) => Self::Ended(Verdict::Withdrawn),
-            _ if sent_mail.and_then(Mail::undecidable_since).is_some() => Self::Undecidable,
+        match sent_mail.map(|mail| MailStatus::of(MailFacts::of(mail)).state) {
+            Some(State::Accepted) => Self::Accepted,
+            Some(State::Refused) => Self::Ended(Verdict::Refused),
+            Some(State::Expired) => Self::Ended(Verdict::Expired),
+            Some(State::Withdrawn | State::Undeliverable) => Self::Ended(Verdict::Withdrawn),
+            Some(State::Undecidable) => Self::Undecidable,
             _ if now < delivery.expires => Self::Open,
             // Accepting needs an identity, so a mail without one can't have been accepted in time.
             _ if delivery.identity.is_some() || delivery.protocol == Protocol::Cmp2 => Self::PastDeadline,

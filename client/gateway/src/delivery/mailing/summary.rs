@@ -13,8 +13,9 @@ use crate::common::i18n::LocalizedTexts;
 use crate::common::idn::display_address;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
+use crate::model::mail_status::{Cause, State};
 use crate::model::mailing::{Mailing, Phase, RowProgress, RowState, count, counts_by_status};
-use crate::model::{DeliveryReport, Mail, MailingId, MailingPlace, Stage, TaskOutcome, TimelineEventKind};
+use crate::model::{DeliveryReport, Mail, MailingId, MailingPlace, TaskOutcome, TimelineEventKind};
 use crate::services::smtp::ReturnPath;
 use crate::storage::store::mailings::SummaryState;
 
@@ -294,9 +295,15 @@ impl Summary<'_> {
             let detail = stored.map(|(_, detail)| detail).unwrap_or_default();
             return Ok(texts.format(&reason.text_id(), &[("reason", &detail)]));
         }
+        let name = texts.get(row.state.text_id());
+        if let Some(cause @ Cause::Bounce(_)) = row.status.and_then(|status| status.cause) {
+            let advice = texts.format(cause.text_id(), &[("domain", &self.gateway.config.domain)]);
+            return Ok(format!("{name}. {advice}"));
+        }
         let mail = store.mails_by_id(row.mail.as_ref().as_slice()).await?.pop();
-        let timeline = match mail.filter(|mail| !matches!(mail.stage, Stage::Refused | Stage::Undeliverable))
-        {
+        let is_explained_by_state =
+            matches!(row.state, RowState::Sent(State::Refused | State::Undeliverable));
+        let timeline = match mail.filter(|_| !is_explained_by_state) {
             Some(mail) => store.timeline(&mail.exchange).await?,
             None => Vec::new(),
         };
@@ -307,6 +314,6 @@ impl Summary<'_> {
             .iter()
             .filter(|entry| entry.step.is_problem())
             .max_by_key(|entry| is_provider_action(entry.step));
-        Ok(texts.get(&problem.map_or_else(|| row.state.text_id().to_owned(), |entry| entry.step.text_id())))
+        Ok(problem.map_or(name, |entry| texts.get(&entry.step.text_id())))
     }
 }

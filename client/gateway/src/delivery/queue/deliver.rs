@@ -25,6 +25,7 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, RecipientInvitationMail};
 use crate::delivery::{clock, mailing};
 use crate::model::custody::{MailFile, Reader};
+use crate::model::mail_status::NEVER_SENT_REASON;
 use crate::model::{
     Attempt, DeliveryReport, MAX_RESTART_DURATION, Mail, MailAction, Obstacle, Purpose, Stage, TaskOutcome,
     TimelineEventKind, domain, random_id,
@@ -33,8 +34,6 @@ use crate::services::smtp::{Error, OutgoingMail, RelayFailure, ReturnPath, messa
 use crate::storage::store::delivery_reports::NewReport;
 use crate::storage::store::doubts::SendUncertainty;
 
-/// The reason for a mail that the relay never took.
-pub(super) const NEVER_SENT_REASON: &str = "the mail could not be sent before its deadline";
 /// The delay before the first retry after a server has refused the provider. It triples with each further retry.
 const INITIAL_BACKOFF_MILLIS: u64 = 60_000;
 /// Caps the backoff at this fraction of the mail's lifetime, which still lets the store's limit on reports last until

@@ -12,6 +12,7 @@ use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
 use crate::model::custody::Reader;
+use crate::model::mail_status::State;
 use crate::model::{Mail, Purpose, Stage, TaskOutcome, TimelineEventKind, random_id, sender_label};
 use crate::services::smtp::{self, ReturnPath, SEALED_MARKER_FIELD};
 use crate::storage::files::SpooledBuffer;
@@ -76,7 +77,7 @@ fn copy_message(
     explanation_id: &str,
 ) -> Message {
     let (outcome, sender) =
-        (texts.get(&format!("outcome-{}", mail.stage.name())), sender_label(&mail.sender, &mail.options));
+        (texts.get(State::of_stage(mail.stage).text_id()), sender_label(&mail.sender, &mail.options));
     let variables =
         [("outcome", outcome.as_str()), ("sender", &sender), ("recipient", mail.recipient.as_str())];
     let mut message = message_from_sender(gateway, mail, to, texts.format("inform-copy-subject", &variables));

@@ -110,7 +110,8 @@ pub(super) async fn show(
     Path(id): Path<MailId>,
 ) -> Result<Json<MailObject>, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
-    Ok(Json(MailObject::detailed(&mail, &api.gateway.store.timeline(&mail.exchange).await?)))
+    let status = api.gateway.store.mail_status(&mail).await?;
+    Ok(Json(MailObject::detailed(&mail, status, &api.gateway.store.timeline(&mail.exchange).await?)))
 }
 
 /// The mail with this id, if it is in the key's scope. The error does not reveal whether it exists.

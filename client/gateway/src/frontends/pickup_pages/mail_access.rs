@@ -98,8 +98,8 @@ fn fraud_evidence_links(context: &MailPageContext) -> Html {
         p { (context.translate("fault-fraud-proof")) }
         p { code { "fairpost verify --cluster cluster.trust --mail " (SEALED_FILE_NAME) " " (PROOF_FILE_NAME) } }
         ul.files {
-            li { a href=(context.path("/mail/proof")) download=(PROOF_FILE_NAME) { (PROOF_FILE_NAME) } }
-            li { a href=(context.path("/mail/sealed")) download=(SEALED_FILE_NAME) { (SEALED_FILE_NAME) } }
+            li { a href=(context.path("/mail/proof")) { (PROOF_FILE_NAME) } }
+            li { a href=(context.path("/mail/sealed")) { (SEALED_FILE_NAME) } }
         }
     }
 }

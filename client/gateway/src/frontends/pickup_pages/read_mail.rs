@@ -162,7 +162,7 @@ fn omissions(context: &MailPageContext, rendered: &RenderedMail) -> Html {
             div.note {
                 p { b { (context.translate("read-incomplete")) } }
                 ul { @for omission in &rendered.omissions { li { (text(omission)) } } }
-                p { a href=(context.path("/mail/whole")) download { (context.translate("read-whole")) } }
+                p { a href=(context.path("/mail/whole")) { (context.translate("read-whole")) } }
             }
         }
     }
@@ -172,7 +172,8 @@ fn files(context: &MailPageContext, files: &[Attachment], rendered: &RenderedMai
     let (mut attachments, mut pictures, mut sources) = (Vec::new(), Vec::new(), Vec::new());
     for (index, file) in files.iter().enumerate() {
         let url = context.path(&format!("/mail/files/{}", index + 1));
-        let link = html! { a href=(url) download=(file.name) dir="auto" { (file.name) } };
+        // No `download` attribute: with it, a browser drops the page that says that the session has ended.
+        let link = html! { a href=(url) dir="auto" { (file.name) } };
         if file.role == AttachmentRole::Source {
             sources.push(link);
         } else if rendered.is_in_text(file) {
@@ -246,7 +247,7 @@ fn mail_actions(context: &MailPageContext, mail: &OpenedMail) -> Html {
                 p.soft { (context.translate("read-deliver-help")) }
             }
         }
-        a.button.second href=(context.path("/mail/whole")) download { (context.translate("read-whole")) }
+        a.button.second href=(context.path("/mail/whole")) { (context.translate("read-whole")) }
         p.soft { (context.translate("read-whole-help")) }
         (delivery_certificate::link(context))
         @if !can_be_mailed(context, mail) { (sealed_mail_link(context)) }

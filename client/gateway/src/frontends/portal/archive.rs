@@ -18,7 +18,7 @@ use axum::response::IntoResponse as _;
 use fairpost::delivery_certificate;
 use tokio::task::spawn_blocking;
 
-use super::replacement::{self, Replacements};
+use super::replacement::Replacements;
 use super::search::Search;
 use super::visit::{PageResult, User};
 use super::{documents, export};
@@ -26,8 +26,9 @@ use crate::common::concurrently;
 use crate::delivery::evidence;
 use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::model::custody::{MailFile, Reader};
-use crate::model::{Mail, MailId, Stage};
+use crate::model::{Mail, Stage};
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::mail_status::Statuses;
 
 pub(super) async fn certificates(Extension(user): Extension<User>) -> PageResult {
     let search = export::requested_search(&user)?;
@@ -48,7 +49,7 @@ async fn write(user: &User, search: &Search, zip: ZipStream) -> anyhow::Result<(
     let mut next_cursor = Some(None);
     while let Some(after) = next_cursor {
         let page = search.page(user, after, export::BATCH_SIZE).await?;
-        archive.add(&page.mails, &page.attention_ids).await?;
+        archive.add(&page.mails, &page.statuses).await?;
         next_cursor = page.next.map(Some);
     }
     archive.finish().await
@@ -72,8 +73,8 @@ impl<'a> Archive<'a> {
         Ok(Self { user, zip, index_csv, missing_count: 0 })
     }
 
-    /// Adds mails that the user may see. `attention_ids` has the ids of those that need attention.
-    pub(super) async fn add(&mut self, mails: &[Mail], attention_ids: &[MailId]) -> anyhow::Result<()> {
+    /// Adds mails that the user may see.
+    pub(super) async fn add(&mut self, mails: &[Mail], statuses: &Statuses) -> anyhow::Result<()> {
         let user = self.user;
         let replacements = Replacements::read(user, mails).await?;
         for group in mails.chunks(concurrently::MAX_JOBS) {
@@ -86,8 +87,9 @@ impl<'a> Archive<'a> {
                     self.zip.add(&name, time, file).await?;
                 }
                 self.missing_count += missing_count;
-                remarks.extend(replacements.of(mail).iter().map(|copy| replacement::remark(user, copy)));
-                let row = export::row(user, mail, attention_ids, &[certificate_name, remarks.join(" | ")]);
+                remarks.extend(replacements.remarks(user, mail));
+                let row =
+                    export::row(user, mail, statuses.of(mail), &[certificate_name, remarks.join(" | ")]);
                 self.index_csv.write_all(&export::csv_lines(user, vec![row])?)?;
             }
         }

@@ -18,6 +18,11 @@ const BATCH_BYTES = 4_000_000;
 const BATCH_FILES = 50;
 // The files of an upload that broke off, which a second try need not send again.
 const arrived = new Set();
+// For each input whose upload has failed: the files to try again, which are none if they were refused.
+const failures = new Map();
+// The status of the last response: 0 after a network failure, and undefined if the user has cancelled the request.
+let lastStatus;
+const key = (file, input) => [input.name, file.name, file.size, file.lastModified].join("/");
 const bytes = (files) => files.reduce((sum, file) => sum + file.size, 0);
 
 // Posts the form with these files. Resolves to an error message, which is empty after a success.
@@ -34,6 +39,8 @@ function post(files, input, progress) {
     request.upload.onprogress = ({ loaded, total }) => showProgress(input, progress(loaded / total));
     part(input, "upload button").onclick = () => request.abort();
   }
+  let isCancelled = false;
+  request.onabort = () => (isCancelled = true);
   isUnsaved = false;
   request.send(data);
   return new Promise((resolve) => {
@@ -47,6 +54,7 @@ function post(files, input, progress) {
       }
       if (input) part(input, "upload").hidden = true;
       find("#revision").value = (request.response?.querySelector("#revision") ?? find("#revision")).value;
+      lastStatus = isCancelled ? undefined : request.status;
       isOutdated = request.status === 409;
       find("#renew").hidden = request.status !== 403;
       isUnsaved ||= request.status !== 200;
@@ -84,11 +92,27 @@ function batches(files) {
   return groups;
 }
 
+// The error stays, and keeps the form from being submitted, until the files have arrived or the user leaves them out.
+function fail(input, error, filesToRetry = []) {
+  part(input, "refusal").textContent = error;
+  if (!input.multiple) return;
+  failures.set(input, filesToRetry);
+  part(input, "omit").hidden = false;
+}
+
+function clearFailure(input) {
+  part(input, "refusal").textContent = "";
+  if (failures.delete(input)) part(input, "omit").hidden = true;
+}
+
+// Uploads these files, and those of the input's last upload that did not get through.
 async function upload(chosen, input) {
-  const key = (file) => [input.name, file.name, file.size, file.lastModified].join("/");
-  const files = chosen.filter((file) => !arrived.has(key(file)));
+  const pending = (failures.get(input) ?? []).filter(({ name }) => !chosen.some((file) => file.name === name));
+  const files = [...pending, ...chosen].filter((file) => !arrived.has(key(file, input)));
+  clearFailure(input);
   const { room, refusal } = part(input, "attached").dataset;
   const total = bytes(files);
+  lastStatus = undefined;
   // Saving first finds an expired session before the files are sent.
   let error = total > Number(room) ? refusal : await save();
   let done = 0;
@@ -96,13 +120,37 @@ async function upload(chosen, input) {
     error ||= await post(batch, input, (fraction) => (done + fraction * bytes(batch)) / (total || 1));
     if (error) break;
     done += bytes(batch);
-    for (const file of batch) arrived.add(key(file));
+    for (const file of batch) arrived.add(key(file, input));
   }
-  const names = files.length > 5 ? "" : `${files.map((file) => file.name).join(", ")}: `;
-  if (error) part(input, "refusal").textContent = names + error;
+  const missing = files.filter((file) => !arrived.has(key(file, input)));
+  const names = missing.length > 5 ? "" : `${missing.map((file) => file.name).join(", ")}: `;
+  const isTemporary = [0, 400, 403].includes(lastStatus) || lastStatus >= 500;
+  if (error) fail(input, names + error, isTemporary ? missing : []);
   else arrived.clear();
   uploads -= 1;
 }
+
+for (const input of inputs.filter(({ multiple }) => multiple)) {
+  part(input, "omit").onclick = () => {
+    clearFailure(input);
+    input.focus();
+  };
+}
+
+// A row's problem selects that row in the table, which has no row numbers.
+form.addEventListener("click", (event) => {
+  const { line } = event.target.dataset;
+  if (line === undefined) return;
+  event.preventDefault();
+  const table = find("#table");
+  const lines = table.value.split("\n");
+  const index = lines.lastIndexOf(line);
+  table.focus();
+  if (index < 0) return;
+  const start = lines.slice(0, index).reduce((length, other) => length + other.length + 1, 0);
+  table.setSelectionRange(start, start + line.length);
+  table.scrollTop = (table.scrollHeight * index) / lines.length - table.clientHeight / 2;
+});
 
 form.addEventListener("input", ({ target }) => {
   if (target.type === "file") return;
@@ -114,12 +162,13 @@ form.addEventListener("input", ({ target }) => {
 
 form.addEventListener("change", ({ target }) => {
   if (target.type !== "file") return;
-  part(target, "refusal").textContent = "";
   if (target.name === "table_file") {
+    clearFailure(target);
     if (target.files.length) form.requestSubmit(part(target, "load"));
     return;
   }
   const files = [...target.files];
+  if (!files.length) return;
   target.value = "";
   uploads += 1;
   queue = queue.then(() => upload(files, target));
@@ -141,9 +190,9 @@ form.addEventListener("drop", (event) => {
   event.preventDefault();
   const { items, files } = event.dataTransfer;
   if ([...items].some((item) => item.webkitGetAsEntry()?.isDirectory)) {
-    part(input, "refusal").textContent = form.dataset.folder;
+    fail(input, form.dataset.folder, failures.get(input));
   } else if (files.length > 1 && !input.multiple) {
-    part(input, "refusal").textContent = input.dataset.several;
+    fail(input, input.dataset.several);
   } else {
     input.files = files;
     input.dispatchEvent(new Event("change", { bubbles: true }));
@@ -155,11 +204,17 @@ form.addEventListener("submit", (event) => {
   event.preventDefault();
   clearTimeout(timer);
   const action = event.submitter?.getAttribute("formaction") ?? draft;
-  const wasUploading = uploads > 0;
   queue = queue.then(async () => {
     if (event.submitter?.name === "replace") find("#revision").value = event.submitter.value;
-    const isRefused = wasUploading && inputs.some((input) => input.multiple && part(input, "refusal").textContent);
-    if (isRefused || ((await save()) && !isOutdated)) return;
+    for (const [input, files] of [...failures]) {
+      if (!files.length) continue;
+      uploads += 1;
+      await upload([], input);
+    }
+    // Removing a file is the way to make room for one that was refused.
+    const [blocked] = [...failures].find(([, files]) => files.length || !action.includes("?remove=")) ?? [];
+    if (blocked) return blocked.focus();
+    if ((await save()) && !isOutdated) return;
     isLeaving = true;
     form.action = action;
     form.submit();
@@ -168,5 +223,5 @@ form.addEventListener("submit", (event) => {
 
 addEventListener("pageshow", () => (isLeaving = false));
 addEventListener("beforeunload", (event) => {
-  if (!isLeaving && (isUnsaved || uploads > 0)) event.preventDefault();
+  if (!isLeaving && (isUnsaved || uploads > 0 || failures.size > 0)) event.preventDefault();
 });

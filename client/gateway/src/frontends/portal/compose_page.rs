@@ -21,6 +21,18 @@ pub(super) async fn render(
     version: &Version,
     problems: &[Problem],
 ) -> Response {
+    render_with_row_problems(user, status, draft, version, problems, None).await
+}
+
+/// `row_problems` is what a mailing's review has found, which is shown above the table.
+pub(super) async fn render_with_row_problems(
+    user: &User,
+    status: StatusCode,
+    draft: &Draft,
+    version: &Version,
+    problems: &[Problem],
+    row_problems: Option<Html>,
+) -> Response {
     let is_mailing = draft.fields.is_mailing();
     let stored_draft = draft_state::find_owned(user, &draft.id).await;
     let files = match &stored_draft {
@@ -80,6 +92,7 @@ pub(super) async fn render(
             section.card.side { (options(user, &form)) }
             // After all other fields, so that those have arrived when a file is refused.
             div {
+                @if let Some(row_problems) = &row_problems { div #problems { (row_problems) } }
                 @if is_mailing { section.card { (recipients_section(user, &form, &path, &per_recipient_files)) } }
                 section.card { (attachments(user, &form, &path, &files, &allowance)) }
             }
@@ -174,6 +187,7 @@ fn attachments(
             button.link type="button" { (user.translate("portal-cancel")) }
         }
         p #refusal .error aria-live="assertive" { (form.problem("files").unwrap_or_default()) }
+        button #omit .link type="button" hidden { (user.translate("portal-upload-omit")) }
         p #limit .hint {
             (user.translate_with("portal-files-hint", "size", user.format_size(user.portal.settings.max_bytes)))
         }

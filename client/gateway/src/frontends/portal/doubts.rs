@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::Read as _;
 
+use fairpost::Address;
 use fairpost::seal::email::FileKind;
-use fairpost::{Address, Timestamp};
 use fairpost_common::text::sanitized_line;
 use futures::future::try_join_all;
 use maud::{Html, html};
@@ -16,13 +16,11 @@ use super::visit::{Failure, User};
 use super::{compose_page, deadline, send_again};
 use crate::common::idn::display_address;
 use crate::model::address_list::{ambiguous_words, has_several_address_columns};
-use crate::model::{AddressOrDomain, Mail, Stage, domain, mistyped_domain};
+use crate::model::{AddressOrDomain, Stage, domain, mistyped_domain};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::storage::store::portal_drafts::{DraftFile, Fields};
 
 const MAX_QUOTED_CHARS: usize = 500;
-/// How many of the newest open mails to a recipient are compared with the letter.
-const MAX_COMPARED_MAILS: u32 = 200;
 const CONCURRENT_READS: usize = 16;
 
 pub(super) async fn render_warnings(user: &User, fields: &Fields, letter: &Letter) -> Result<Html, Failure> {
@@ -58,12 +56,8 @@ pub(super) async fn render_warnings(user: &User, fields: &Fields, letter: &Lette
             warnings.push(user.translate_with("portal-doubt-file", "name", &file.name));
         }
     }
-    let mut duplicates = Vec::new();
     for (recipient, preview) in &letter.recipients {
         warnings.extend(address_warnings(user, &letter.sender, recipient));
-        let reference = &preview.options.reference;
-        let pending_mails = pending_mails_with_subject(user, recipient, &letter.subject).await?;
-        duplicates.extend(pending_mails.into_iter().find(|mail| mail.options.reference == *reference));
         for (applies, id) in [
             (has_bounced(user, &letter.sender, recipient).await?, "portal-doubt-bounced"),
             (preview.options.is_check_waived, "portal-doubt-unchecked"),
@@ -75,15 +69,7 @@ pub(super) async fn render_warnings(user: &User, fields: &Fields, letter: &Lette
     }
     let mut seen_warnings = BTreeSet::new();
     warnings.retain(|warning| seen_warnings.insert(warning.clone()));
-    Ok(html! {
-        @for warning in &warnings { p.warning { (warning) } }
-        @for mail in &duplicates {
-            p.warning {
-                span { (user.translate_with("portal-doubt-open", "recipient", &mail.recipient)) }
-                a href={ "/mails/" (mail.exchange) } { (user.translate("portal-doubt-open-link")) }
-            }
-        }
-    })
+    Ok(html! { @for warning in &warnings { p.warning { (warning) } } })
 }
 
 /// The warning that names the files that are PDFs only by their names.
@@ -137,39 +123,4 @@ pub(super) async fn has_bounced(user: &User, sender: &Address, recipient: &Addre
     let filter = MailFilter { recipient: Some(recipient.clone()), ..MailFilter::default() };
     let last = Search { owners: vec![owner], filter }.page(user, None, 1).await?.mails.pop();
     Ok(last.is_some_and(|mail| mail.stage == Stage::Undeliverable))
-}
-
-/// The open mails with this recipient and subject, among all that the user may see.
-pub(super) async fn pending_mails_with_subject(
-    user: &User,
-    recipient: &Address,
-    subject: &str,
-) -> Result<Vec<Mail>, Failure> {
-    let mut mails = Vec::new();
-    for stage in [Stage::Sealed, Stage::Sent] {
-        mails.extend(mails_with_subject(user, recipient, subject, stage, None).await?);
-    }
-    mails.retain(|mail| mail.is_answerable(user.now));
-    Ok(mails)
-}
-
-pub(super) async fn mails_with_subject(
-    user: &User,
-    recipient: &Address,
-    subject: &str,
-    stage: Stage,
-    created_from: Option<Timestamp>,
-) -> Result<Vec<Mail>, Failure> {
-    let filter = MailFilter {
-        recipient: Some(recipient.clone()),
-        stage: Some(stage),
-        created_from,
-        ..MailFilter::default()
-    };
-    let mut mails = Vec::new();
-    for owner in user.visible_scopes() {
-        mails.extend(user.store().mails_of(&owner, &filter, None, MAX_COMPARED_MAILS).await?);
-    }
-    mails.retain(|mail| mail.subject == subject && user.may_see(mail));
-    Ok(mails)
 }

@@ -13,6 +13,7 @@ use maud::html;
 use super::draft_state::{MAX_DRAFTS, Version, find, find_owned, is_editable};
 use super::form::{self, Problem};
 use super::letter::blank_draft;
+use super::mailing::review::problems_for_form;
 use super::upload::Upload;
 use super::visit::{Failure, PageResult, User, redirect};
 use super::{compose_page, layout, send};
@@ -40,7 +41,19 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     }
     let is_unchanged_since_attempt = draft.progress.revision == draft.changed_at.millis();
     let problems = if is_unchanged_since_attempt { draft.progress.problems.as_slice() } else { &[] };
-    Ok(compose_page::render(&user, StatusCode::OK, &draft, &version, problems).await)
+    let row_problems = match user.query.non_empty("problems").filter(|_| draft.fields.is_mailing()) {
+        Some(_) => Some(Box::pin(problems_for_form(&user, &draft)).await?),
+        None => None,
+    };
+    Ok(compose_page::render_with_row_problems(
+        &user,
+        StatusCode::OK,
+        &draft,
+        &version,
+        problems,
+        row_problems,
+    )
+    .await)
 }
 
 /// Saves the form. Whatever fails, the response has all that was typed.

@@ -9,12 +9,13 @@ use axum::response::IntoResponse as _;
 use fairpost::Timestamp;
 use futures::{StreamExt as _, stream};
 
-use super::replacement::{self, Replacements};
+use super::replacement::Replacements;
 use super::search::{self, Search};
+use super::timeline;
 use super::visit::{Failure, PageResult, User};
-use super::{layout, timeline};
 use crate::common::idn::display_address;
-use crate::model::{Mail, MailId, spreadsheet_cell};
+use crate::model::mail_status::MailStatus;
+use crate::model::{Mail, reference, spreadsheet_cell};
 use crate::storage::store::paginated_queries::Cursor;
 
 pub(super) const BATCH_SIZE: u32 = 100;
@@ -51,10 +52,8 @@ pub(super) async fn list(Extension(user): Extension<User>) -> PageResult {
             let replacements = Replacements::read(&user, &page.mails).await?;
             let mut rows = Vec::new();
             for mail in &page.mails {
-                let remarks: Vec<_> =
-                    replacements.of(mail).iter().map(|copy| replacement::remark(&user, copy)).collect();
-                let mut cells = row(&user, mail, &page.attention_ids, &[]);
-                cells.push(remarks.join(" | "));
+                let mut cells = row(&user, mail, page.statuses.of(mail), &[]);
+                cells.push(replacements.remarks(&user, mail).join(" | "));
                 rows.push(cells);
             }
             Ok(Some((csv_lines(&user, rows)?, page.next.map(Some))))
@@ -85,17 +84,17 @@ pub(super) fn header_row(
 }
 
 /// A mail's cells. `extra_cells` belong to the `extra_columns` of [`header_row`].
-pub(super) fn row(user: &User, mail: &Mail, attention_ids: &[MailId], extra_cells: &[String]) -> Vec<String> {
+pub(super) fn row(user: &User, mail: &Mail, status: MailStatus, extra_cells: &[String]) -> Vec<String> {
     let leading_cells = [
         format_time(user, mail.created),
         display_address(mail.sender.as_str()),
         display_address(mail.recipient.as_str()),
         mail.subject.clone(),
         mail.options.reference.clone().unwrap_or_default(),
-        layout::status(user, mail, attention_ids.contains(&mail.id)).1,
+        user.translate(status.text_id()),
         mail.decided.map(|at| format_time(user, at)).unwrap_or_default(),
         format_time(user, mail.expires),
-        mail.exchange.to_string(),
+        reference::mail_number(&mail.exchange).to_owned(),
         timeline::sent_by(mail).unwrap_or_default(),
     ];
     // Spreadsheets calculate with a plain date, and take a time with an offset for text.

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::visit::{RequestContext, local_path};
 use crate::delivery::brand::Brand;
-use crate::model::{Mail, Stage};
+use crate::model::Mail;
 
 const STYLE: &str = concat!(include_str!("style.css"), include_str!("mailing/style.css"));
 pub(super) const COMPOSE_SCRIPT: &str = include_str!("compose.js");
@@ -135,30 +135,6 @@ fn footer(context: &RequestContext) -> Html {
             }
         }
     }
-}
-
-pub(super) fn status_name(context: &RequestContext, stage: Stage) -> String {
-    match stage {
-        Stage::Sealed => context.translate("portal-status-sealed"),
-        Stage::Sent => context.translate("portal-status-sent"),
-        final_stage => context.translate(&format!("outcome-{}", final_stage.name())),
-    }
-}
-
-/// A mail's status, for pages and exports: its class in the style sheet, and its name.
-pub(super) fn status(context: &RequestContext, mail: &Mail, needs_attention: bool) -> (&'static str, String) {
-    if mail.undecidable_since().is_some() {
-        ("problem", context.translate("outcome-undecidable"))
-    } else if needs_attention && !mail.stage.is_end() {
-        ("problem", context.translate("portal-status-problem"))
-    } else {
-        (mail.stage.name(), status_name(context, mail.stage))
-    }
-}
-
-pub(super) fn badge(context: &RequestContext, mail: &Mail, needs_attention: bool) -> Html {
-    let (class, name) = status(context, mail, needs_attention);
-    html! { span.badge.(class) { (name) } }
 }
 
 pub(super) fn title(context: &RequestContext, mail: &Mail) -> String {

@@ -7,12 +7,14 @@ use axum::http::StatusCode;
 use maud::{Html, html};
 
 use super::form::{FormView, Problem};
-use super::layout;
-use super::replacement::{self, Replacements};
+use super::replacement::Replacements;
 use super::search::{self, FILTERS, Search, SearchPage};
 use super::visit::{Failure, PageResult, User, link};
+use super::{layout, status};
 use crate::common::idn::display_address;
-use crate::model::{AddressOrDomain, Mail, MailId, Stage, is_same};
+use crate::model::mail_status::State;
+use crate::model::{AddressOrDomain, Mail, Stage, is_same};
+use crate::storage::store::mail_status::Statuses;
 use crate::storage::store::paginated_queries::MailFilter;
 
 const PAGE_SIZE: u32 = 25;
@@ -62,23 +64,25 @@ pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
         .and_then(|(time, id)| Some((time.parse().ok()?, id.to_owned())));
     let (is_first_page, is_filtered) =
         (after.is_none(), FILTERS.iter().any(|name| user.query.non_empty(name).is_some()));
-    let (SearchPage { mut mails, mut attention_ids, next }, problems) = match Search::read(&user, &scopes) {
+    let (SearchPage { mut mails, next, .. }, problems) = match Search::read(&user, &scopes) {
         Ok(search) => (search.page(&user, after, PAGE_SIZE).await?, Vec::new()),
         Err(problem) => (SearchPage::default(), vec![problem]),
     };
     let is_start_page = user.query.non_empty("mailbox").is_none();
-    let attention_tabs: Vec<_> = tabs
-        .iter()
-        .filter(|tab| is_first_page && !is_filtered && (is_start_page || scopes.contains(&tab.scope)))
-        .collect();
+    let attention_tabs: Vec<_> =
+        tabs.iter().filter(|tab| !is_filtered && (is_start_page || scopes.contains(&tab.scope))).collect();
     let mut attention_mails: Vec<_> =
         attention_tabs.iter().flat_map(|tab| tab.needing_attention.mails.clone()).collect();
     attention_mails.sort_by_key(|mail| Reverse((mail.created, mail.id.clone())));
     attention_mails.dedup();
-    attention_ids.extend(attention_mails.iter().map(|mail| mail.id.clone()));
     let is_empty = mails.is_empty();
     mails.retain(|mail| !attention_mails.contains(mail));
-    let replacements = Replacements::read(&user, &[attention_mails.as_slice(), &mails].concat()).await?;
+    if !is_first_page {
+        attention_mails.clear();
+    }
+    let shown_mails = [attention_mails.as_slice(), &mails].concat();
+    let statuses = user.store().statuses(&shown_mails).await?;
+    let replacements = Replacements::read(&user, &shown_mails).await?;
     let (title, new_mail_url) =
         (user.translate("portal-sent-mail"), link("/new", &[("mailbox", user.query.get("mailbox"))]));
     let content = html! {
@@ -112,7 +116,7 @@ pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
         @if !attention_mails.is_empty() {
             section.card.flush.urgent {
                 h2 { (user.translate("portal-attention")) }
-                (table(&user, &attention_mails, &attention_ids, &replacements))
+                (table(&user, &attention_mails, &statuses, &replacements))
                 p.pages {
                     @for tab in attention_tabs.iter().filter(|tab| tab.needing_attention.next.is_some()) {
                         a href=(tab.link("attention")) {
@@ -125,13 +129,17 @@ pub(super) async fn show(Extension(user): Extension<User>) -> PageResult {
         }
         section.card.flush {
             @if is_filtered || !is_empty { (filter_form(&user, &scopes, &problems, is_filtered)) }
-            @if !mails.is_empty() { (table(&user, &mails, &attention_ids, &replacements)) }
+            @if !mails.is_empty() { (table(&user, &mails, &statuses, &replacements)) }
             @if is_empty && is_filtered {
                 .empty {
                     h2 { (user.translate("portal-no-match")) }
+                    @if user.query.non_empty("to").is_some() {
+                        p.soft { (user.translate("portal-no-match-recipient")) }
+                    }
                     @if user.query.non_empty("reference").is_some() {
                         p.soft { (user.translate("portal-no-match-hint")) }
                     }
+                    p.soft { (user.translate("portal-no-match-subject")) }
                 }
             } @else if is_empty {
                 .empty {
@@ -160,7 +168,9 @@ fn filter_form(user: &User, scopes: &[AddressOrDomain], problems: &[Problem], is
         (String::new(), user.translate("portal-all")),
         ("attention".to_owned(), user.translate("portal-attention")),
     ];
-    statuses.extend(Stage::ALL.map(|stage| (stage.name().to_owned(), layout::status_name(user, stage))));
+    statuses.extend(
+        Stage::ALL.map(|stage| (stage.name().to_owned(), user.translate(State::of_stage(stage).text_id()))),
+    );
     let is_whole_domain = matches!(scopes, [AddressOrDomain::Domain(_), ..]);
     html! {
         form.filters.firm[is_whole_domain] role="search" action="/" {
@@ -181,13 +191,7 @@ fn filter_form(user: &User, scopes: &[AddressOrDomain], problems: &[Problem], is
     }
 }
 
-/// `attention_ids` has the ids of the mails that need attention.
-pub(super) fn table(
-    user: &User,
-    mails: &[Mail],
-    attention_ids: &[MailId],
-    replacements: &Replacements,
-) -> Html {
+pub(super) fn table(user: &User, mails: &[Mail], statuses: &Statuses, replacements: &Replacements) -> Html {
     html! {
         table {
             thead { tr {
@@ -208,7 +212,7 @@ pub(super) fn table(
                                 @if !name.is_empty() { bdi { (name) } " · " }
                                 (display_address(mail.recipient.as_str()))
                             }
-                            (replacement::links(user, "hint", &replacements.of(mail)))
+                            (replacements.links(user, "hint", mail))
                         }
                         td { (mail.options.reference.as_deref().unwrap_or_default()) }
                         td.soft {
@@ -218,8 +222,8 @@ pub(super) fn table(
                             }
                         }
                         td {
-                            (layout::badge(user, mail, attention_ids.contains(&mail.id)))
-                            @if mail.is_open() && !remaining.is_empty() {
+                            (status::badge(user, statuses.of(mail)))
+                            @if statuses.of(mail).is_on_its_way() && !remaining.is_empty() {
                                 p.hint { (user.translate_with("portal-ends", "remaining", remaining)) }
                             }
                         }

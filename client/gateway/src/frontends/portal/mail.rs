@@ -7,7 +7,6 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use fairpost::Timestamp;
 use fairpost_common::text::sanitized_line;
-use fairpost_mime::dsn::Cause;
 use maud::{Html, html};
 
 use super::documents::Documents;
@@ -15,11 +14,12 @@ use super::form::{self, FormView, Problem};
 use super::replacement::{self, Replacements};
 use super::search::find_visible_mail;
 use super::visit::{Failure, PageResult, User, link, redirect};
-use super::{layout, send_again, timeline};
+use super::{layout, send_again, status, timeline};
 use crate::common::idn::display_address;
 use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
+use crate::model::mail_status::State;
 use crate::model::{
-    Exchange, Mail, MailAction, MailOptions, SecondFactor, Stage, TimelineEntry, TimelineEventKind, reference,
+    Exchange, Mail, MailOptions, SecondFactor, Stage, TimelineEntry, TimelineEventKind, reference,
 };
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::staff_actions::StaffAction;
@@ -30,14 +30,18 @@ fn redirect_to_mail(mail: &Mail, action_result: &str) -> Response {
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<Exchange>) -> PageResult {
     let (mail, store, path) = (find_visible_mail(&user, &id).await?, user.store(), format!("/mails/{id}"));
-    let needs_attention = !store.needing_attention(std::slice::from_ref(&mail)).await?.is_empty();
-    let is_open = mail.is_open();
-    let is_withdrawing = is_open && store.has_task(&MailAction::Withdraw.on(&mail.id)).await?;
+    let status = store.mail_status(&mail).await?;
+    let (is_open, is_withdrawing) = (mail.is_open(), status.state == State::Withdrawing);
     let (entries, title) = (store.timeline(&mail.exchange).await?, layout::title(&user, &mail));
     let documents = Box::pin(Documents::of(&user, &mail)).await?;
     let timeline = timeline::render(&user, &mail, &entries, &store.staff_actions(&mail).await?);
-    let replacements = Replacements::read(&user, std::slice::from_ref(&mail)).await?.of(&mail);
-    let advice = attention_advice(&user, &mail, !replacements.is_empty());
+    let replacements = Replacements::read(&user, std::slice::from_ref(&mail)).await?;
+    let original = Box::pin(replacement::original_of(&user, &mail)).await?;
+    let advice = status::advice(&user, &mail, status, documents.has_readable_content);
+    // The mail may also have ended between the two readings.
+    let is_changing = is_withdrawing
+        || is_open != status.state.is_open()
+        || original.as_ref().is_some_and(|(_, status)| status.state == State::Withdrawing);
     let mut facts = vec![
         ("label-from", display_address(mail.sender.as_str()).to_string()),
         ("portal-sent-by", timeline::sent_by(&mail).unwrap_or_default()),
@@ -64,7 +68,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<Exchan
     let content = html! {
         (result_of_action(&user, &mail, &entries))
         .heading {
-            div { h1 { bdi { (title) } } p { (layout::badge(&user, &mail, needs_attention)) } }
+            div { h1 { bdi { (title) } } p { (status::badge(&user, status)) } }
             @if let Some(mailing_row) = &mail.options.mailing {
                 a.button.second href={ "/mailings/" (mailing_row.mailing) } { (user.translate("mailing-open")) }
             }
@@ -73,7 +77,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<Exchan
                 (send_again::button(&user, &mail))
             }
             @if can_be_accepted && !is_withdrawing {
-                @if mail.may_invite(user.now) && mail.stage == Stage::Sent {
+                @if mail.may_invite(user.now) && status.state == State::AwaitingAcceptance {
                     form method="post" action={ (path) "/remind" } {
                         button.second { (user.translate("portal-remind")) }
                     }
@@ -82,18 +86,19 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<Exchan
             }
         }
         @if is_withdrawing { p.note role="status" { (user.translate("portal-withdrawing")) } }
-        @if needs_attention {
+        @if status.can_be_dismissed() {
             form.warning method="post" action={ (path) "/dismiss?seen=" (attention_version(&mail, &entries)) } {
-                span { (advice) }
+                span { (if advice.is_empty() { user.translate("portal-attention-open") } else { advice }) }
                 button.second { (user.translate("portal-dismiss")) }
             }
-        } @else if mail.undecidable_since().is_some() {
-            p.warning { (advice) }
+        } @else if !advice.is_empty() {
+            p class=(if status.is_handled { "note" } else { "warning" }) { (advice) }
         }
         @if entries.iter().any(|entry| entry.step == TimelineEventKind::WithdrawalNoticeFailed) {
             p.warning { (user.translate("portal-notice-failed")) }
         }
-        (replacement::links(&user, "note", &replacements))
+        (replacements.links(&user, "note", &mail))
+        @if let Some((original, status)) = &original { (replacement::original_notice(&user, original, *status)) }
         @for warning in content_warnings(&user, &mail.options) { p.warning { (warning) } }
         @if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = factor {
             p.note {
@@ -108,7 +113,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<Exchan
         }
     };
     let mut page = layout::page(&user, StatusCode::OK, &title, &content);
-    page.headers_mut().extend(is_withdrawing.then(|| (REFRESH, HeaderValue::from_static("3"))));
+    page.headers_mut().extend(is_changing.then(|| (REFRESH, HeaderValue::from_static("3"))));
     Ok(page)
 }
 
@@ -116,28 +121,6 @@ pub(super) fn content_warnings(user: &User, options: &MailOptions) -> Vec<String
     let files = Some(options.invalid_pdfs.join(", ")).filter(|files| !files.is_empty());
     let invalid_pdfs = files.map(|files| user.translate_with("notify-invalid-pdf", "files", files));
     options.warnings.iter().map(|warning| user.translate(warning.text_id())).chain(invalid_pdfs).collect()
-}
-
-fn attention_advice(user: &User, mail: &Mail, is_replaced: bool) -> String {
-    if is_replaced && mail.stage.is_end() && mail.stage != Stage::Accepted {
-        return user.translate("portal-attention-replaced");
-    }
-    if mail.undecidable_since().is_some() {
-        return user.translate_with("report-undecidable", "recipient", &mail.recipient);
-    }
-    if mail.is_open() && mail.is_link_disabled {
-        return user.translate_with("report-link-disabled", "recipient", &mail.recipient);
-    }
-    if mail.stage == Stage::Undeliverable {
-        let id = match Cause::of(mail.bounce.as_deref().unwrap_or_default()) {
-            Cause::MailboxFull => "portal-bounced-full",
-            Cause::Address => "portal-bounced",
-            Cause::Size | Cause::Filter | Cause::Provider => "portal-bounced-refused",
-        };
-        return user.translate_with(id, "recipient", display_address(mail.recipient.as_str()));
-    }
-    let has_failed = mail.stage.is_end() && mail.stage != Stage::Accepted;
-    user.translate(if has_failed { "portal-attention-ended" } else { "portal-attention-open" })
 }
 
 /// A value that changes with each new problem or stage, so that an outdated page can't dismiss a problem that it has
@@ -213,7 +196,7 @@ pub(super) async fn dismiss(Extension(user): Extension<User>, Path(id): Path<Exc
     if user.query.non_empty("seen").is_some_and(|page_version| page_version != current_version) {
         return Ok(redirect_to_mail(&mail, "outdated"));
     }
-    if !user.store().needing_attention(std::slice::from_ref(&mail)).await?.is_empty() {
+    if user.store().mail_status(&mail).await?.can_be_dismissed() {
         record_action(&user, &mail, StaffAction::Dismiss).await?;
         user.store().dismiss(&mail.id).await?;
     }

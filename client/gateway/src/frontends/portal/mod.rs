@@ -6,8 +6,9 @@
 //! | `drafts`, `draft_state`, `compose_page`, `upload` | saves what is typed and attached |
 //! | `letter`, `deadline`, `send` | turns a draft into submissions, and certifies them once |
 //! | `preview`, `doubts` | shows them before that, with warnings |
+//! | `questions`, `repeated_letters` | has likely slips confirmed, such as a second letter to the same person |
 //! | `search`, `list`, `export`, `archive` | the sent mails, also as CSV and as a ZIP file of certificates |
-//! | `mail`, `timeline`, `documents` | one mail with its evidence |
+//! | `mail`, `status`, `timeline`, `documents` | one mail with its status and its evidence |
 //! | `stored_letter`, `own_letter`, `send_again` | reads its letter; shows it; makes a draft of it |
 //! | `personal_details`, `replacement` | warns of what is personal in that draft; links the new mail to the old one |
 //! | `mailing` | a draft with a table, whose rows get files of their own |
@@ -39,6 +40,8 @@ mod openid;
 mod own_letter;
 mod personal_details;
 mod preview;
+mod questions;
+mod repeated_letters;
 mod replacement;
 mod request_guard;
 mod search;
@@ -47,6 +50,7 @@ mod send_again;
 mod session;
 mod sign_in;
 mod sign_in_page;
+mod status;
 mod stored_letter;
 #[cfg(test)]
 mod tests;
@@ -97,7 +101,7 @@ fn routes(portal: Arc<Portal>) -> Router {
     router
         .route_layer(middleware::from_fn(session::require))
         .route("/sign-in", get(sign_in::show).post(sign_in::begin))
-        .route("/sign-in/code", get(sign_in::show).post(sign_in::check_code))
+        .route("/sign-in/code", get(sign_in::show_code_page).post(sign_in::check_code))
         .route("/sign-out", post(session::sign_out))
         .route(openid::CALLBACK_PATH, get(openid::callback))
         .route("/oidc/logout/{domain}", post(openid::back_channel_logout))

@@ -46,7 +46,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<Exchan
                 @if !text_and_files.files.is_empty() { h2 { (user.translate("read-files")) } }
                 ul.rows {
                     @for (number, file) in text_and_files.files.iter().enumerate() {
-                        li { a href={ (path) "/letter/" (number) } download { bdi { (file.name) } } }
+                        li { a href={ (path) "/letter/" (number) } { bdi { (file.name) } } }
                     }
                 }
             }

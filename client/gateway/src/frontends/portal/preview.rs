@@ -10,7 +10,7 @@ use super::draft_state::{self, Version};
 use super::letter::Letter;
 use super::replacement::Replaceable;
 use super::visit::{PageResult, User, redirect};
-use super::{compose_page, deadline, doubts, layout, mail, personal_details};
+use super::{compose_page, deadline, doubts, layout, mail, personal_details, repeated_letters};
 use crate::delivery::certify_mail::Preview;
 use crate::delivery::message::{RecipientInvitationMail, TextBlock};
 use crate::model::{Exchange, PickupLink};
@@ -56,8 +56,13 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     }
     let warnings = Box::pin(doubts::render_warnings(&user, &draft.fields, &letter)).await?;
     let replaceable = Box::pin(Replaceable::of(&user, &draft)).await?;
+    let open_original = replaceable.as_ref().and_then(Replaceable::open_exchange);
+    let questions = Box::pin(repeated_letters::questions(&user, &draft, open_original)).await?;
     let content = html! {
         .heading { h1 { (title) } }
+        @if let Some(original) = replaceable.as_ref().filter(|_| user.query.non_empty("unsent").is_some()) {
+            (original.acceptance_alert(&user))
+        }
         @if user.query.non_empty("changed").is_some() { p.alert role="alert" { (user.translate("portal-changed")) } }
         (draft_state::partly_sent_notice(&user, &sent_mails))
         (personal_details::warning(&user, &draft, &letter))
@@ -70,7 +75,8 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
                 form method="post" action={ (path) "/send" } {
                     input type="hidden" name="revision" value=(draft.changed_at.millis());
                     @if deadline::is_short(&user, &draft.fields) { input type="hidden" name="short" value="1"; }
-                    @if let Some(original) = &replaceable { (original.checkbox(&user)) }
+                    @if let Some(original) = &replaceable { (original.controls(&user)) }
+                    .questions { (questions.render_with_checkbox(&user)) }
                     .actions {
                         button { (user.translate("portal-send")) }
                         a.button.second href=(path) { (user.translate("portal-edit")) }

@@ -1,22 +1,42 @@
 //! A copy that replaces the mail that it was made of, which then needs neither attention nor paper.
 //!
 //! A corrected address looks like a neighbour's, for whom the mail was only a template. So the preview proposes an
-//! answer, and the user decides (`tests::mailing::replacements`).
+//! answer, and the user decides. If the original can still be accepted, it proposes none: a withdrawal cannot be
+//! undone, and neither can an acceptance by the wrong person (`tests::mailing::replacements`).
 
 use std::collections::BTreeMap;
 
 use maud::{Html, html};
 
 use super::visit::{Failure, User};
-use super::{draft_state, layout, session};
+use super::{draft_state, session};
+use crate::delivery::queue::requests;
+use crate::model::mail_status::{MailStatus, State};
 use crate::model::{Exchange, Mail, Stage, is_same, read_address_list, reference};
 use crate::storage::store;
 use crate::storage::store::portal_drafts::{Draft, Fields};
 use crate::storage::store::staff_actions::StaffAction;
 
+/// What the user has decided about the mail that a draft was copied from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Choice {
+    Separate,
+    Replace,
+    ReplaceAndWithdraw,
+}
+
+/// The values of the field `replaces` for an open original, each with its choice and its text.
+const CHOICES: [(&str, Choice, &str); 3] = [
+    ("withdraw", Choice::ReplaceAndWithdraw, "portal-replace-withdraw"),
+    ("keep", Choice::Replace, "portal-replace-keep"),
+    ("no", Choice::Separate, "portal-replace-separate"),
+];
+
 /// The mail that a draft can replace.
 pub(super) struct Replaceable {
     mail: Mail,
+    /// Whether it can still be accepted, and nobody has asked for its withdrawal.
+    is_open: bool,
     /// Whether the draft looks like another attempt to reach the same person.
     is_preselected: bool,
 }
@@ -25,8 +45,8 @@ impl Replaceable {
     pub(super) async fn of(user: &User, draft: &Draft) -> Result<Option<Self>, Failure> {
         let store = user.store();
         let Some(original) = &draft.progress.original else { return Ok(None) };
-        let is_replaceable = |mail: &Mail| user.may_see(mail) && mail.stage != Stage::Accepted;
-        let Some(mail) = store.mail_by_exchange(&original.exchange).await?.filter(is_replaceable) else {
+        let Some(mail) = store.mail_by_exchange(&original.exchange).await?.filter(|mail| user.may_see(mail))
+        else {
             return Ok(None);
         };
         // A partly sent draft may have replaced it already, which the checkbox could not undo.
@@ -44,25 +64,61 @@ impl Replaceable {
         let files = store.draft_files(&draft.id).await?;
         let is_unchanged = files.iter().map(|file| &file.id).eq(&original.files)
             && text_digest(&draft.fields) == original.text_digest;
-        let has_problem = !mail.may_invite(user.now)
-            || !store.needing_attention(std::slice::from_ref(&mail)).await?.is_empty();
+        let status = store.mail_status(&mail).await?;
+        let is_open = mail.is_answerable(user.now) && status.state != State::Withdrawing;
         // If the original was declined or has expired, nothing suggests that another address is the same person's. An
         // equal reference does not, since every copy inherits it.
         let may_be_same_person = !matches!(mail.stage, Stage::Refused | Stage::Expired);
         let is_correction = is_unchanged && may_be_same_person && recipients.len() == 1;
         // The reference tells apart different letters to the same recipient.
-        let is_preselected = has_problem && has_same_reference && (has_same_recipient || is_correction);
-        Ok(Some(Self { mail, is_preselected }))
+        let is_preselected = has_same_reference && (has_same_recipient || is_correction);
+        Ok(Some(Self { mail, is_open, is_preselected }))
     }
 
-    pub(super) fn checkbox(&self, user: &User) -> Html {
+    pub(super) fn open_exchange(&self) -> Option<&Exchange> {
+        self.is_open.then_some(&self.mail.exchange)
+    }
+
+    /// Reads the preview's form. `None` if the user has to see the preview again: she has not decided about an open
+    /// original, or wants to replace one that has been accepted since.
+    pub(super) fn read_choice(&self, fields: &Fields) -> Option<Choice> {
+        let value = fields.get("replaces");
+        let choice = match CHOICES.into_iter().find(|(name, ..)| *name == value) {
+            Some((_, choice, _)) => choice,
+            None if self.is_open => return None,
+            None if value == "yes" => Choice::Replace,
+            None => Choice::Separate,
+        };
+        (choice == Choice::Separate || self.mail.stage != Stage::Accepted).then_some(choice)
+    }
+
+    /// Tells a user who wanted to replace the original that its recipient was quicker.
+    pub(super) fn acceptance_alert(&self, user: &User) -> Html {
         html! {
-            label.check {
-                input type="checkbox" name="replaces" value="yes" checked[self.is_preselected]
-                    aria-describedby="replaces-help";
-                (user.translate_with("portal-replaces", "recipient", &self.mail.recipient))
+            @if self.mail.stage == Stage::Accepted {
+                p.alert role="alert" { (user.translate_with("portal-replace-late", "recipient", &self.mail.recipient)) }
             }
-            p #replaces-help .hint { (user.translate("portal-replaces-hint")) }
+        }
+    }
+
+    pub(super) fn controls(&self, user: &User) -> Html {
+        let text = |id| user.translate_with(id, "recipient", &self.mail.recipient);
+        html! {
+            @if self.is_open {
+                fieldset {
+                    legend { p.warning { (text("portal-replace-question")) } }
+                    @for (value, _, label) in CHOICES {
+                        label.check { input type="radio" name="replaces" value=(value) required; (text(label)) }
+                    }
+                }
+            } @else if self.mail.stage != Stage::Accepted {
+                label.check {
+                    input type="checkbox" name="replaces" value="yes" checked[self.is_preselected]
+                        aria-describedby="replaces-help";
+                    (text("portal-replaces"))
+                }
+                p #replaces-help .hint { (user.translate("portal-replaces-hint")) }
+            }
         }
     }
 }
@@ -73,8 +129,16 @@ pub(super) fn text_digest(fields: &Fields) -> String {
 }
 
 /// Links a draft's sent mails to the original that they replace. It can be repeated.
-pub(super) async fn record(user: &User, draft: &Draft) -> Result<(), Failure> {
+pub(super) async fn record(user: &User, draft: &Draft, choice: Choice) -> Result<(), Failure> {
+    if choice == Choice::Separate {
+        return Ok(());
+    }
     let Some(Replaceable { mail, .. }) = Replaceable::of(user, draft).await? else { return Ok(()) };
+    // The withdrawal comes first, since a repetition stops once the link is stored.
+    if choice == Choice::ReplaceAndWithdraw && mail.is_open() {
+        user.store().record_action(&mail, StaffAction::Withdraw, user.address.as_str()).await?;
+        requests::withdraw(user.store(), &mail, None).await?;
+    }
     let (to_same_recipient, to_other_recipients): (Vec<_>, Vec<_>) = draft_state::sent_mails(user, draft)
         .await?
         .into_iter()
@@ -82,49 +146,101 @@ pub(super) async fn record(user: &User, draft: &Draft) -> Result<(), Failure> {
     for copy in if to_same_recipient.is_empty() { to_other_recipients } else { to_same_recipient } {
         user.store().record_replacement(&mail, &copy).await?;
     }
-    Ok(user.store().record_action(&mail, StaffAction::Dismiss, user.address.as_str()).await?)
+    if !mail.is_open() && mail.stage != Stage::Accepted {
+        user.store().record_action(&mail, StaffAction::Dismiss, user.address.as_str()).await?;
+    }
+    Ok(())
+}
+
+/// The mail that this one has replaced, if the user may see it.
+pub(super) async fn original_of(user: &User, mail: &Mail) -> store::Result<Option<(Mail, MailStatus)>> {
+    let Some(first) = user.store().first_replaced_mail(mail).await? else { return Ok(None) };
+    let mut chain = user.store().mails_by_id(&[&first]).await?;
+    let replacements = Replacements::read(user, &chain).await?;
+    let later_mails: Vec<_> = chain.iter().flat_map(|first| replacements.of(first)).collect();
+    chain.extend(later_mails.into_iter().map(|(copy, _)| copy));
+    let is_original = |other: &Mail| replacements.copies(other).any(|(copy, _)| copy.id == mail.id);
+    let Some(original) = chain.into_iter().find(|other| is_original(other) && user.may_see(other)) else {
+        return Ok(None);
+    };
+    let status = user.store().mail_status(&original).await?;
+    Ok(Some((original, status)))
+}
+
+/// Says on a replacement's page what has become of its original.
+pub(super) fn original_notice(user: &User, original: &Mail, status: MailStatus) -> Html {
+    let is_accepted = status.state == State::Accepted;
+    html! {
+        p class=(if is_accepted { "alert" } else { "note" }) {
+            a href={ "/mails/" (original.exchange) } { (describe(user, "portal-replacement-of", original, status)) }
+            @if is_accepted { ". " (user.translate_with("portal-replaced-accepted", "recipient", &original.recipient)) }
+        }
+    }
 }
 
 /// The replacements that a user may see, by the exchange of their original.
 #[derive(Default)]
-pub(super) struct Replacements(BTreeMap<Exchange, Vec<Mail>>);
+pub(super) struct Replacements(BTreeMap<Exchange, Vec<(Mail, MailStatus)>>);
 
 impl Replacements {
     pub(super) async fn read(user: &User, mails: &[Mail]) -> store::Result<Self> {
-        let mut replacements = BTreeMap::<_, Vec<Mail>>::new();
+        let mut replacements = BTreeMap::<_, Vec<_>>::new();
         let mut pending: Vec<_> = mails.iter().map(|mail| mail.exchange.clone()).collect();
         while !pending.is_empty() {
-            for (original, copy) in user.store().replacements(&std::mem::take(&mut pending)).await? {
+            let (originals, copies): (Vec<_>, Vec<_>) =
+                user.store().replacements(&std::mem::take(&mut pending)).await?.into_iter().unzip();
+            let statuses = user.store().statuses(&copies).await?;
+            for (original, copy) in originals.into_iter().zip(copies) {
                 if user.may_see(&copy) {
                     let is_requested = mails.iter().any(|mail| mail.id == copy.id);
                     pending.extend((!is_requested).then(|| copy.exchange.clone()));
-                    replacements.entry(original).or_default().push(copy);
+                    let status = statuses.of(&copy);
+                    replacements.entry(original).or_default().push((copy, status));
                 }
             }
         }
         Ok(Self(replacements))
     }
 
+    /// The mails that were sent in place of this one itself, the newest first.
+    fn copies(&self, mail: &Mail) -> impl Iterator<Item = &(Mail, MailStatus)> + use<'_> {
+        self.0.get(&mail.exchange).into_iter().flatten().rev()
+    }
+
     /// The mails that were sent in place of this one, and recursively in place of those, depth first.
-    pub(super) fn of(&self, mail: &Mail) -> Vec<Mail> {
-        let copies = |mail: &Mail| self.0.get(&mail.exchange).into_iter().flatten().rev();
-        let mut pending: Vec<_> = copies(mail).collect();
+    pub(super) fn of(&self, mail: &Mail) -> Vec<(Mail, MailStatus)> {
+        let mut pending: Vec<_> = self.copies(mail).collect();
         let mut chain = Vec::new();
-        while let Some(copy) = pending.pop() {
-            pending.extend(copies(copy));
-            chain.push(copy.clone());
+        while let Some((copy, status)) = pending.pop() {
+            pending.extend(self.copies(copy));
+            chain.push((copy.clone(), *status));
         }
         chain
     }
+
+    pub(super) fn remarks(&self, user: &User, mail: &Mail) -> Vec<String> {
+        self.of(mail).iter().map(|(copy, status)| remark(user, copy, *status)).collect()
+    }
+
+    pub(super) fn links(&self, user: &User, class: &str, mail: &Mail) -> Html {
+        links(user, class, &self.of(mail))
+    }
 }
 
-pub(super) fn remark(user: &User, copy: &Mail) -> String {
-    let (_, status) = layout::status(user, copy, false);
-    let number = reference::mail_number(&copy.exchange);
-    let variables = [("recipient", copy.recipient.as_str()), ("number", number), ("status", &status)];
-    user.texts.format("portal-sent-again", &variables)
+fn describe(user: &User, text_id: &str, mail: &Mail, status: MailStatus) -> String {
+    let (number, status) = (reference::mail_number(&mail.exchange), user.translate(status.text_id()));
+    user.texts
+        .format(text_id, &[("recipient", mail.recipient.as_str()), ("number", number), ("status", &status)])
 }
 
-pub(super) fn links(user: &User, class: &str, copies: &[Mail]) -> Html {
-    html! { @for copy in copies { p class=(class) { a href={ "/mails/" (copy.exchange) } { (remark(user, copy)) } } } }
+pub(super) fn remark(user: &User, copy: &Mail, status: MailStatus) -> String {
+    describe(user, "portal-sent-again", copy, status)
+}
+
+pub(super) fn links(user: &User, class: &str, copies: &[(Mail, MailStatus)]) -> Html {
+    html! {
+        @for (copy, status) in copies {
+            p class=(class) { a href={ "/mails/" (copy.exchange) } { (remark(user, copy, *status)) } }
+        }
+    }
 }

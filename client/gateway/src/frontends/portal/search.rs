@@ -11,7 +11,8 @@ use jiff::civil::Date;
 
 use super::form::Problem;
 use super::visit::{Failure, User};
-use crate::model::{AddressOrDomain, Exchange, Mail, MailId, Stage, domain};
+use crate::model::{AddressOrDomain, Exchange, Mail, Stage, domain};
+use crate::storage::store::mail_status::Statuses;
 use crate::storage::store::paginated_queries::{Cursor, MailFilter};
 use crate::storage::store::{self, millis};
 
@@ -26,8 +27,7 @@ pub(super) struct Search {
 #[derive(Default)]
 pub(super) struct SearchPage {
     pub(super) mails: Vec<Mail>,
-    /// The ids of those that need attention.
-    pub(super) attention_ids: Vec<MailId>,
+    pub(super) statuses: Statuses,
     /// The cursor of the next page, if there is one.
     pub(super) next: Option<Cursor>,
 }
@@ -111,7 +111,7 @@ impl Search {
         let has_more = mails.len() > limit as usize;
         mails.truncate(limit as usize);
         let next = mails.last().filter(|_| has_more).map(cursor);
-        Ok(SearchPage { attention_ids: user.store().needing_attention(&mails).await?, mails, next })
+        Ok(SearchPage { statuses: user.store().statuses(&mails).await?, mails, next })
     }
 }
 

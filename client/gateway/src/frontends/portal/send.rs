@@ -20,9 +20,9 @@ use tokio::time::{sleep, timeout};
 use super::draft_state::{self, sent_mails};
 use super::form::{self, Problem};
 use super::letter::Letter;
-use super::replacement::Replacements;
+use super::replacement::{Choice, Replaceable, Replacements};
 use super::visit::{Failure, PageResult, User, redirect};
-use super::{deadline, layout, list, replacement};
+use super::{deadline, layout, list, repeated_letters, replacement};
 use crate::common::concurrently;
 use crate::delivery::certify_mail::{CopySlots, PreparedMails, Preview, SubmittedMail};
 use crate::storage::store::portal_drafts::Draft;
@@ -48,22 +48,31 @@ pub(super) async fn send(
     if deadline::is_short(&user, &draft.fields) && fields.non_empty("short").is_none() {
         return Ok(redirect(&format!("/drafts/{id}/preview")));
     }
-    if draft_state::is_editable(&user, &draft) && user.store().lease_draft(&draft, lease_expires_at).await? {
-        let replaces_original = fields.get("replaces") == "yes";
+    if !draft_state::is_editable(&user, &draft) {
+        return Ok(redirect(&format!("/drafts/{id}")));
+    }
+    let original = Box::pin(Replaceable::of(&user, &draft)).await?;
+    let open_original = original.as_ref().and_then(Replaceable::open_exchange);
+    let questions = Box::pin(repeated_letters::questions(&user, &draft, open_original)).await?;
+    let choice = original.map_or(Some(Choice::Separate), |original| original.read_choice(&fields));
+    let Some(choice) = choice.filter(|_| questions.are_confirmed(&fields)) else {
+        return Ok(redirect(&format!("/drafts/{id}/preview?unsent=1")));
+    };
+    if user.store().lease_draft(&draft, lease_expires_at).await? {
         // The outcome is stored with the draft.
         let _ = timeout(
             RESPONSE_TIMEOUT,
-            tokio::spawn(send_under_lease(user, Draft { lease_expires_at, ..draft }, replaces_original)),
+            tokio::spawn(send_under_lease(user, Draft { lease_expires_at, ..draft }, choice)),
         )
         .await;
     }
     Ok(redirect(&format!("/drafts/{id}")))
 }
 
-async fn send_under_lease(user: User, mut draft: Draft, replaces_original: bool) -> Result<(), Failure> {
+async fn send_under_lease(user: User, mut draft: Draft, choice: Choice) -> Result<(), Failure> {
     let renewing = Box::pin(renew_lease(&user, draft.clone()));
     let outcome = tokio::select! {
-        outcome = Box::pin(certify_all(&user, &mut draft, replaces_original)) => outcome,
+        outcome = Box::pin(certify_all(&user, &mut draft, choice)) => outcome,
         never = renewing => match never {},
     };
     match outcome {
@@ -85,11 +94,7 @@ async fn renew_lease(user: &User, mut draft: Draft) -> Infallible {
     }
 }
 
-async fn certify_all(
-    user: &User,
-    draft: &mut Draft,
-    replaces_original: bool,
-) -> Result<Vec<Problem>, Failure> {
+async fn certify_all(user: &User, draft: &mut Draft, choice: Choice) -> Result<Vec<Problem>, Failure> {
     // An edit long after a failed attempt makes a new letter, with a new date.
     if draft.changed_at.millis() > draft.progress.date + RETRY_WINDOW.millis() {
         draft.progress.date = 0;
@@ -116,17 +121,14 @@ async fn certify_all(
             return Ok(vec![("files".to_owned(), user.translate("portal-file-lost"))]);
         };
         let mut prepared = Box::pin(PreparedMails::new(user.gateway(), submissions)).await;
-        let problem =
-            Box::pin(commit_group(user, draft, &letter, group, &mut prepared, replaces_original)).await;
+        let problem = Box::pin(commit_group(user, draft, &letter, group, &mut prepared, choice)).await;
         Box::pin(prepared.discard_rest()).await;
         if let Some(problem) = problem? {
             return Ok(vec![problem]);
         }
     }
     if draft.progress.original.is_some() {
-        if replaces_original {
-            Box::pin(replacement::record(user, draft)).await?;
-        }
+        Box::pin(replacement::record(user, draft, choice)).await?;
         // Erase the original's personal details: the progress is kept after the draft's content is deleted.
         draft.progress.original = None;
         user.store().save_draft_progress(draft).await?;
@@ -141,7 +143,7 @@ async fn commit_group(
     letter: &Letter,
     recipients: &[(Address, Preview)],
     prepared: &mut PreparedMails<'_>,
-    replaces_original: bool,
+    choice: Choice,
 ) -> Result<Option<Problem>, Failure> {
     for (recipient, _) in recipients {
         match prepared.commit_next().await {
@@ -163,10 +165,8 @@ async fn commit_group(
         // Record the replacement now, since a later mail may fail. Mails to other addresses count as replacements only
         // once all are sent, since any of them may have the corrected address.
         let original = draft.progress.original.as_ref();
-        if replaces_original
-            && original.is_some_and(|original| original.recipient.eq_ignore_ascii_case(recipient.as_str()))
-        {
-            Box::pin(replacement::record(user, draft)).await?;
+        if original.is_some_and(|original| original.recipient.eq_ignore_ascii_case(recipient.as_str())) {
+            Box::pin(replacement::record(user, draft, choice)).await?;
         }
     }
     Ok(None)
@@ -197,10 +197,11 @@ pub(super) async fn result_page(user: &User, draft: &Draft) -> PageResult {
     if let [mail] = mails.as_slice() {
         return Ok(redirect(&format!("/mails/{}?done=sent", mail.exchange)));
     }
+    let statuses = user.store().statuses(&mails).await?;
     let content = html! {
         .heading { h1 { (title) } a.button href="/new" { (user.translate("portal-new")) } }
         p.success role="status" { (user.translate("portal-done-sent")) }
-        .card.flush { (list::table(user, &mails, &[], &Replacements::default())) }
+        .card.flush { (list::table(user, &mails, &statuses, &Replacements::default())) }
     };
     Ok(layout::page(user, StatusCode::OK, &title, &content))
 }

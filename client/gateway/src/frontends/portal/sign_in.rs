@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::Request;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use fairpost::{Address, Span};
 use maud::html;
@@ -36,6 +36,14 @@ pub(super) async fn show(Extension(context): Extension<Arc<RequestContext>>) -> 
     match context.cookie(session::SIGNED_OUT_COOKIE) {
         Some("yes") => then_clear_cache(response, "/sign-in?cache=clear"),
         _ => response,
+    }
+}
+
+/// Shows the code page again in another language, in the browser that has asked for a code.
+pub(super) async fn show_code_page(Extension(context): Extension<Arc<RequestContext>>) -> Response {
+    match context.cookie(BROWSER_COOKIE).and(user_address(context.query.get("address"))) {
+        Some(_) => code_page(&context, StatusCode::OK, &context.query, None),
+        None => page(&context, StatusCode::OK, &context.query, None),
     }
 }
 
@@ -143,7 +151,10 @@ fn code_page(
             }
         }
     };
-    layout::dialog(context, status, "portal-code-title", &content)
+    // The page answers a form, whereas its links to other languages need a URL that shows it.
+    let query = Fields(["address", "next"].map(|name| (name.to_owned(), fields.get(name).to_owned())).into());
+    let context = RequestContext { uri: Uri::from_static("/sign-in/code"), query, ..context.clone() };
+    layout::dialog(&context, status, "portal-code-title", &content)
 }
 
 pub(super) async fn check_code(

@@ -2,10 +2,10 @@
 
 use maud::{Html, html};
 
-use super::layout;
 use super::visit::User;
 use crate::common::idn::display_address;
-use crate::model::{Mail, Outage, Stage, TimelineEntry, TimelineEventKind, reference};
+use crate::model::mail_status::State;
+use crate::model::{Mail, Outage, Stage, TimelineEntry, TimelineEventKind, own_reasons, reference};
 use crate::storage::store::staff_actions::{SUPPORT_ACTOR, StaffAction, StaffEntry};
 
 pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], actions: &[StaffEntry]) -> Html {
@@ -19,6 +19,7 @@ pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], action
                 Some(outage) => (Some(outage.ended), Some(outage.reason).filter(|reason| !reason.is_empty())),
                 None => (None, entry.public_detail().map(str::to_owned)),
             };
+            let detail = detail.map(|detail| own_reasons::translate(&user.texts, &detail).unwrap_or(detail));
             (entry.at, until, user.translate(&entry.step.text_id()), detail, entry.step.is_problem())
         },
     ));
@@ -34,7 +35,10 @@ pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], action
                 && dismissed_at.is_none_or(|dismissed_at| *at < dismissed_at)
         });
         let has_failed = !matches!(mail.stage, Stage::Accepted | Stage::Withdrawn);
-        events.insert(index, (decided, None, layout::status_name(user, mail.stage), None, has_failed));
+        events.insert(
+            index,
+            (decided, None, user.translate(State::of_stage(mail.stage).text_id()), None, has_failed),
+        );
     }
     html! {
         ol.timeline {

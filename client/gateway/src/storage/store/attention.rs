@@ -1,5 +1,5 @@
 //! The mark on mails that need their sender's attention. A failure or a report sets it. A user clears it, also
-//! by sending a replacement.
+//! by sending a replacement, unless the mail can still be accepted.
 
 use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
@@ -13,23 +13,31 @@ pub(super) const REPLACED_STEP: &str = "replaced";
 /// The step that marks that replacement. Its detail is the id of the first mail in the chain; 0.8.0 left it empty.
 const REPLACEMENT_STEP: &str = "replacement";
 
-/// The SQL value of `attention` for a withdrawn mail: 1 if it is a replacement, whose original is no longer marked.
+fn has_step_sql(step: &str) -> String {
+    format!("EXISTS (SELECT 1 FROM timeline WHERE exchange = mails.exchange AND step = '{step}')")
+}
+
+/// The SQL value of `attention` for a withdrawn mail: 1 if it is the last replacement, whose original is no longer
+/// marked.
 pub(super) fn after_withdrawal_sql() -> String {
-    format!(
-        "CASE WHEN EXISTS (SELECT 1 FROM timeline WHERE exchange = mails.exchange AND step = '{REPLACEMENT_STEP}') \
-         THEN 1 ELSE 0 END"
-    )
+    let [is_replacement, is_replaced] = [REPLACEMENT_STEP, REPLACED_STEP].map(has_step_sql);
+    format!("CASE WHEN {is_replacement} AND NOT {is_replaced} THEN 1 ELSE 0 END")
+}
+
+/// The SQL value of `attention` for an accepted mail: 1 if it was replaced, since the wrong person may have read it.
+pub(super) fn after_acceptance_sql() -> String {
+    format!("CASE WHEN {} THEN 1 ELSE 0 END", has_step_sql(REPLACED_STEP))
 }
 
 impl Store {
-    /// The ids of those mails that are marked as needing their sender's attention.
+    #[cfg(test)]
     pub(crate) async fn needing_attention(&self, mails: &[Mail]) -> Result<Vec<MailId>> {
-        let placeholders: String = (1..=mails.len()).map(|index| format!(", ${index}")).collect();
-        // Not `= 1`, which would let the planner scan the index of all marked mails.
-        let query = format!("SELECT id FROM mails WHERE id IN (''{placeholders}) AND attention > 0");
-        let query =
-            mails.iter().fold(sqlx::query(AssertSqlSafe(query.as_str())), |query, mail| query.bind(&mail.id));
-        self.database.fetch_all(query).await?.iter().map(|row| row.try_get("id")).collect()
+        let statuses = self.statuses(mails).await?;
+        Ok(mails
+            .iter()
+            .filter(|mail| statuses.of(mail).needs_attention)
+            .map(|mail| mail.id.clone())
+            .collect())
     }
 
     /// Clears a mail's attention mark. If the mail has a verdict, its mailing row is marked as handled, so that a late
@@ -45,21 +53,19 @@ impl Store {
         Ok(())
     }
 
-    /// Marks a mail as handled because `replacement` was sent. It then needs no paper letter, even if it fails later.
+    /// Records that `replacement` was sent in a mail's place. That mail then needs no paper letter, even if it fails
+    /// later. It keeps its attention mark while it is open, and gets one if it was accepted meanwhile.
     pub(crate) async fn record_replacement(&self, original: &Mail, replacement: &Mail) -> Result<()> {
         let insert_entry = "INSERT INTO timeline (exchange, step, happened, detail) SELECT exchange, $2, $3, $4 FROM \
                     mails WHERE id = $1 ON CONFLICT DO NOTHING";
-        let select =
-            sqlx::query("SELECT detail FROM timeline WHERE exchange = $1 AND step = $2 AND detail <> ''");
-        let first_mail: MailId =
-            match self.database.fetch_optional(select.bind(&original.exchange).bind(REPLACEMENT_STEP)).await?
-            {
-                Some(row) => row.try_get("detail")?,
-                None => original.id.clone(),
-            };
+        let first_mail = self.first_replaced_mail(original).await?.unwrap_or_else(|| original.id.clone());
         let query = |text| sqlx::query(text).bind(original.id.clone());
         let statements = [
-            query("UPDATE mails SET attention = 0 WHERE id = $1"),
+            query(
+                "UPDATE mails SET attention = CASE WHEN stage = 'accepted' THEN 1 \
+                 WHEN stage IN ('sealed', 'sent') AND undecidable IS NULL THEN attention \
+                 ELSE 0 END WHERE id = $1",
+            ),
             query(insert_entry)
                 .bind(REPLACED_STEP)
                 .bind(millis(replacement.created))
@@ -80,6 +86,14 @@ impl Store {
             })
         });
         change.await
+    }
+
+    /// The first mail of the chain in which this one is a replacement.
+    pub(crate) async fn first_replaced_mail(&self, mail: &Mail) -> Result<Option<MailId>> {
+        let select =
+            sqlx::query("SELECT detail FROM timeline WHERE exchange = $1 AND step = $2 AND detail <> ''");
+        let row = self.database.fetch_optional(select.bind(&mail.exchange).bind(REPLACEMENT_STEP)).await?;
+        row.map(|row| row.try_get("detail")).transpose()
     }
 
     /// The replacements of these exchanges, the oldest first, each with the exchange of its original.

@@ -282,7 +282,7 @@ pub(super) async fn advance_stage(
     let stage_filter = if stage == Stage::Sent { "stage = 'sealed'" } else { LACKS_VERDICT };
     let attention = match stage {
         Stage::Sealed | Stage::Sent => "attention",
-        Stage::Accepted => "0",
+        Stage::Accepted => &super::attention::after_acceptance_sql(),
         Stage::Withdrawn => &super::attention::after_withdrawal_sql(),
         Stage::Refused | Stage::Expired | Stage::Undeliverable => "1",
     };

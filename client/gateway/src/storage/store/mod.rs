@@ -46,6 +46,7 @@ mod key_directories;
 mod logins;
 pub(crate) mod mail_files;
 mod mail_sizes;
+pub(crate) mod mail_status;
 pub(crate) mod mailings;
 pub(crate) mod mails;
 mod mails_for_pickup;

@@ -26,7 +26,7 @@ pub(super) async fn attach_certificate(
     let files = gateway.store.mail_files(&mail.exchange, Reader::Sender).await?;
     let sealed = if is_accepted { files.read_usable(MailFile::Sealed).await? } else { None };
     let is_too_large_to_embed = sealed.as_ref().is_some_and(|sealed| !evidence::can_embed(sealed));
-    let usual_text_id = super::final_text_ids(mail.stage).2;
+    let usual_text_id = super::final_text_ids(mail.stage).1;
     let (full_text_id, reduced_text_id) = match (is_accepted, &sealed) {
         (false, _) => (usual_text_id, usual_text_id),
         (true, None) => ("notify-certificate", "notify-certificate"),

@@ -18,6 +18,7 @@ use fairpost::Span;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{evidence, mailing};
 use crate::model::custody::Reader;
+use crate::model::mail_status::{Cause, MailStatus, State};
 use crate::model::{Mail, MailAction, Stage, TaskOutcome};
 use crate::services::smtp;
 use attachments::{attach_certificate, attach_opening};
@@ -32,8 +33,8 @@ pub(super) async fn send_stage(gateway: &Gateway, mail: Mail, stage: Stage) -> a
     if !stage.is_end() {
         return send(gateway, &mail, |omit_content| first_notification(gateway, &mail, omit_content)).await;
     }
-    let timeline = gateway.store.timeline_without_outages(&mail.exchange).await?;
-    if reports::is_withdrawn_by_provider(&mail, &timeline) {
+    let status = gateway.store.mail_status(&mail).await?;
+    if status.cause == Some(Cause::ProviderWithdrew) {
         mailing::defer_obstacle(gateway, &mail).await?;
     }
     // The certificates are stored even if the sender wants no notifications.
@@ -41,7 +42,7 @@ pub(super) async fn send_stage(gateway: &Gateway, mail: Mail, stage: Stage) -> a
         try_or_defer_certificate(gateway, &mail, update_certificates(gateway, &mail)).await?;
     reports::report_outages(gateway, &mail, true).await?;
     send(gateway, &mail, |omit_content| {
-        final_notification(gateway, &mail, stage, is_certificate_ready, omit_content)
+        final_notification(gateway, &mail, stage, status, is_certificate_ready, omit_content)
     })
     .await
 }
@@ -52,7 +53,7 @@ pub(super) async fn send_late_certificate(gateway: &Gateway, mail: Mail) -> anyh
     update_certificates(gateway, mail).await?;
     let compose = |omit_content| async move {
         let mut notification = Notification::new(gateway, mail, "certificate", "outcome-certificate");
-        notification.add_outcome(final_text_ids(mail.stage).1).await?;
+        notification.add_outcome(final_text_ids(mail.stage).0).await?;
         attach_certificate(gateway, mail, &mut notification, None, omit_content).await?;
         Ok(notification)
     };
@@ -233,16 +234,20 @@ async fn final_notification<'n>(
     gateway: &'n Gateway,
     mail: &'n Mail,
     stage: Stage,
+    status: MailStatus,
     is_certificate_ready: bool,
     omit_content: bool,
 ) -> anyhow::Result<Notification<'n>> {
-    let (subject_id, body_id, _) = final_text_ids(stage);
-    let mut notification = Notification::new(gateway, mail, stage.name(), subject_id);
-    notification.add_outcome(body_id).await?;
-    if stage == Stage::Undeliverable {
-        let reason = mail.bounce.as_deref().unwrap_or_default();
+    let mut notification = Notification::new(gateway, mail, stage.name(), State::of_stage(stage).text_id());
+    notification.add_outcome(final_text_ids(stage).0).await?;
+    if let Some(reason) = mail.bounce.as_deref().filter(|_| stage == Stage::Undeliverable) {
         notification.quote_server_reply(reason);
-        notification.add_paragraph(reports::advice_text_id(reason));
+    }
+    if let Some(cause) = status.cause {
+        notification.add_paragraph(cause.text_id());
+    }
+    if status.is_replaced && status.state == State::Accepted {
+        notification.add_paragraph("portal-replaced-accepted");
     }
     if matches!(stage, Stage::Expired | Stage::Withdrawn) {
         reports::explain_missing_answer(gateway, mail, &mut notification).await?;
@@ -260,17 +265,13 @@ async fn final_notification<'n>(
     Ok(notification)
 }
 
-/// The ids of a final stage's texts: in the subject, in the body, and about the certificate.
-const fn final_text_ids(stage: Stage) -> (&'static str, &'static str, &'static str) {
+/// The ids of a final stage's texts: in the body, and about the certificate.
+const fn final_text_ids(stage: Stage) -> (&'static str, &'static str) {
     match stage {
-        Stage::Accepted => ("outcome-accepted", "notify-accepted", "notify-certificate-accepted"),
-        Stage::Refused => ("outcome-refused", "notify-refused", "notify-certificate"),
-        Stage::Expired => ("outcome-expired", "notify-expired", "notify-certificate-expired"),
-        Stage::Undeliverable => {
-            ("outcome-undeliverable", "notify-undeliverable", "notify-certificate-expired")
-        }
-        Stage::Withdrawn | Stage::Sealed | Stage::Sent => {
-            ("outcome-withdrawn", "notify-withdrawn", "notify-certificate")
-        }
+        Stage::Accepted => ("notify-accepted", "notify-certificate-accepted"),
+        Stage::Refused => ("notify-refused", "notify-certificate"),
+        Stage::Expired => ("notify-expired", "notify-certificate-expired"),
+        Stage::Undeliverable => ("notify-undeliverable", "notify-certificate-expired"),
+        Stage::Withdrawn | Stage::Sealed | Stage::Sent => ("notify-withdrawn", "notify-certificate"),
     }
 }

@@ -11,7 +11,7 @@ use crate::delivery::brand::Brand;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
-use crate::model::{Mail, Purpose, SecondFactor, random_id, reference};
+use crate::model::{Mail, Purpose, SecondFactor, own_reasons, random_id, reference};
 use crate::services::smtp::{self, Relay, ReturnPath};
 use crate::storage::files::SpooledBuffer;
 
@@ -87,8 +87,12 @@ impl<'n> Notification<'n> {
         Ok(())
     }
 
+    /// A reason of the gateway's own is not passed off as a server's reply.
     pub(super) fn quote_server_reply(&mut self, reason: &str) {
-        self.add_paragraph_with("notify-reason", "reason", reason);
+        match own_reasons::translate(&self.texts, reason) {
+            Some(_) => self.add_details(reason),
+            None => self.add_paragraph_with("notify-reason", "reason", reason),
+        }
     }
 
     pub(super) fn show_passphrase_and_warnings(&mut self) {
@@ -136,7 +140,8 @@ impl<'n> Notification<'n> {
 
     pub(super) fn add_details(&mut self, reason: &str) {
         if !reason.is_empty() {
-            self.add_paragraph_with("notify-details", "reason", reason);
+            let translation = own_reasons::translate(&self.texts, reason);
+            self.add_paragraph_with("notify-details", "reason", translation.as_deref().unwrap_or(reason));
         }
     }
 

@@ -1,17 +1,14 @@
 //! Describes delivery reports and obstacles to the sender.
 
 use fairpost::Span;
-use fairpost_mime::dsn::Cause;
 
 use super::notification::Notification;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::queue::deliver::NEVER_SENT_REASON;
 use crate::delivery::queue::poll_mail_outcome::is_decided_or_undecidable;
 use crate::delivery::{evidence, mailing};
 use crate::model::custody::{MailFile, Reader};
 use crate::model::{
-    DeliveryReport, Mail, Obstacle, Outage, OutageKind, Stage, Task, TaskOutcome, TimelineEntry,
-    TimelineEventKind,
+    DeliveryReport, Mail, Obstacle, Outage, OutageKind, Stage, Task, TaskOutcome, TimelineEventKind,
 };
 use crate::storage::store::delivery_reports::NewReport;
 
@@ -121,7 +118,7 @@ pub(in crate::delivery::queue) async fn send_report(
         describe(&mut notification, report);
         if is_lost_notification {
             let text_id =
-                if mail.stage.is_end() { super::final_text_ids(mail.stage).1 } else { "notify-sent" };
+                if mail.stage.is_end() { super::final_text_ids(mail.stage).0 } else { "notify-sent" };
             notification.add_outcome(text_id).await?;
             notification.show_passphrase_and_warnings();
         }
@@ -202,11 +199,6 @@ fn describe(notification: &mut Notification<'_>, report: &DeliveryReport) {
     notification.quote_server_reply(reason);
 }
 
-pub(super) fn is_withdrawn_by_provider(mail: &Mail, timeline: &[TimelineEntry]) -> bool {
-    mail.stage == Stage::Withdrawn
-        && timeline.iter().any(|entry| entry.step == TimelineEventKind::ProviderWithdrew)
-}
-
 /// Says why a missing answer may not have been the recipient's choice.
 pub(super) async fn explain_missing_answer(
     gateway: &Gateway,
@@ -214,9 +206,6 @@ pub(super) async fn explain_missing_answer(
     notification: &mut Notification<'_>,
 ) -> anyhow::Result<()> {
     let timeline = gateway.store.timeline(&mail.exchange).await?;
-    if is_withdrawn_by_provider(mail, &timeline) {
-        notification.add_paragraph("report-provider-withdrew");
-    }
     if let Some(choice) = timeline.iter().rfind(|entry| entry.step.is_choice()) {
         let accepts = choice.step == TimelineEventKind::ChoseToAccept;
         notification.add_paragraph(if accepts {
@@ -265,15 +254,4 @@ pub(super) async fn explain_missing_answer(
         }
     }
     Ok(())
-}
-
-/// The id of the advice for a mail that is undeliverable for this reason.
-pub(super) fn advice_text_id(reason: &str) -> &'static str {
-    match if reason.starts_with(NEVER_SENT_REASON) { Cause::Provider } else { Cause::of(reason) } {
-        Cause::Provider => "notify-advice-provider",
-        Cause::Size => "notify-advice-size",
-        Cause::Filter => "notify-advice-filter",
-        Cause::MailboxFull => "notify-advice-full",
-        Cause::Address => "notify-check-address",
-    }
 }

@@ -27,6 +27,9 @@ async fn downloads_resume_without_decrypting_again() {
 
     let mut browser = pickup.accept(&delivery).await;
     assert_eq!(browser.get(&path("/mail/files/1")).await.header("content-length"), "3500000");
+    let page = browser.get(&path("/mail")).await.text().to_owned();
+    assert!(page.contains(&path("/mail/files/1")));
+    assert!(!page.contains("\" download"), "a browser would hide the page that an ended session gets");
     files.remove(&MailFile::Sealed.name(&delivery.exchange)).await.unwrap();
     files.put(&MailFile::Certificate.name(&delivery.exchange), file.clone()).await.unwrap();
     browser.headers.push(("range", "bytes=3000000-"));

@@ -33,10 +33,11 @@ impl PickupGateway {
         assert_eq!(page.status, StatusCode::OK);
         let mut files = Vec::new();
         for link in page.text().split("/mail/files/").skip(1) {
-            let fields: Vec<&str> = link.splitn(4, '"').collect();
-            let file = browser.get(&format!("{address}/files/{}", fields[0])).await;
+            let number = link.split('"').next().unwrap();
+            let name = link.split(['>', '<']).nth(1).unwrap();
+            let file = browser.get(&format!("{address}/files/{number}")).await;
             assert_eq!(file.status, StatusCode::OK);
-            files.push((fields[2].to_owned(), file.bytes.to_vec()));
+            files.push((name.to_owned(), file.bytes.to_vec()));
         }
         OpenedMail { page: page.text().to_owned(), files }
     }

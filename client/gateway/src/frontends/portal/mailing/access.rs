@@ -8,13 +8,15 @@ use fairpost::Address;
 use crate::common::idn::display_address;
 use crate::frontends::portal::mail::content_warnings;
 use crate::frontends::portal::replacement::{self, Replacements};
+use crate::frontends::portal::status;
 use crate::frontends::portal::visit::{Failure, User};
-use crate::model::mailing::{Mailing, RowContent, RowProgress, RowState, UnsentReason, count, held_until};
-use crate::model::{Mail, MailId, MailingId, Stage, is_same};
+use crate::model::mail_status::{MailStatus, State};
+use crate::model::mailing::{Mailing, RowContent, RowProgress, RowState, UnsentReason, count};
+use crate::model::{Mail, MailId, MailingId, is_same};
 use crate::storage::store;
 
-pub(super) struct VisibleMailing {
-    pub(super) mailing: Mailing,
+pub(in crate::frontends::portal) struct VisibleMailing {
+    pub(in crate::frontends::portal) mailing: Mailing,
     pub(super) rows: Vec<RowProgress>,
 }
 
@@ -28,7 +30,7 @@ pub(super) struct RowDetails {
     pub(super) first_mail: Option<Mail>,
     /// What came of a first letter that was replaced, why it was not sent, or that it was handled.
     reasons: Vec<String>,
-    pub(super) replacements: Vec<Mail>,
+    pub(super) replacements: Vec<(Mail, MailStatus)>,
 }
 
 impl RowDetails {
@@ -40,7 +42,8 @@ impl RowDetails {
 
     /// The mails that replace this row's, and the row's notes, as one CSV cell.
     pub(super) fn remarks(&self, user: &User) -> String {
-        let replacements = self.replacements.iter().map(|copy| replacement::remark(user, copy));
+        let replacements =
+            self.replacements.iter().map(|(copy, status)| replacement::remark(user, copy, *status));
         replacements.chain(self.notes(user)).collect::<Vec<_>>().join(" | ")
     }
 }
@@ -55,7 +58,10 @@ impl VisibleMailing {
     }
 
     /// `None` if the user may see none of the mailing's rows.
-    pub(super) async fn of(user: &User, mailing: Mailing) -> store::Result<Option<Self>> {
+    pub(in crate::frontends::portal) async fn of(
+        user: &User,
+        mailing: Mailing,
+    ) -> store::Result<Option<Self>> {
         if !user.visible_scopes().iter().any(|scope| scope.owns(&mailing.sender)) {
             return Ok(None);
         }
@@ -63,7 +69,7 @@ impl VisibleMailing {
         let mut rows = user.store().mailing_progress_with(&mailing.id, |mail| user.may_see(mail)).await?;
         rows.retain(|row| {
             let row = row.first_letter();
-            row.state == RowState::Sent(Stage::Accepted) || !user.must_accept(&row.recipient, author)
+            row.state == RowState::Sent(State::Accepted) || !user.must_accept(&row.recipient, author)
         });
         Ok((!rows.is_empty()).then_some(Self { mailing, rows }))
     }
@@ -76,7 +82,10 @@ impl VisibleMailing {
         count(&self.rows, is_counted)
     }
 
-    pub(super) fn rows_where(&self, is_selected: impl Fn(RowState) -> bool) -> Vec<RowProgress> {
+    pub(in crate::frontends::portal) fn rows_where(
+        &self,
+        is_selected: impl Fn(RowState) -> bool,
+    ) -> Vec<RowProgress> {
         self.rows.iter().filter(|row| is_selected(row.state)).cloned().collect()
     }
 
@@ -134,26 +143,23 @@ impl VisibleMailing {
             let replacements = first_mail.as_ref().map(|mail| replacements.of(mail)).unwrap_or_default();
             let mail = first_mail
                 .iter()
-                .chain(&replacements)
+                .chain(replacements.iter().map(|(copy, _)| copy))
                 .find(|mail| row.mail.as_ref() == Some(&mail.id))
                 .cloned();
             let first_outcome = row.original.as_ref().map(|original| {
                 let (recipient, status) =
-                    (display_address(original.recipient.as_str()), user.translate(original.state.text_id()));
+                    (display_address(original.recipient.as_str()), user.translate(original.text_id()));
                 user.texts.format("mailing-first-sent", &[("recipient", &recipient), ("status", &status)])
             });
-            let reason = match (row.state, &mail) {
-                (RowState::InvitationHeld(UnsentReason::Stopped), Some(mail)) => {
-                    user.translate_with("mailing-held", "time", user.texts.date(held_until(mail)))
-                }
-                (RowState::Unsent(reason) | RowState::InvitationHeld(reason), _) => {
-                    user.translate_with(&reason.text_id(), "reason", detail)
-                }
-                _ if row.is_handled => user.translate("mailing-handled"),
-                _ => String::new(),
+            let reason = match mail.as_ref().zip(row.status.and_then(|status| status.cause)) {
+                _ if row.is_handled() => Some(user.translate("mailing-handled")),
+                Some((mail, cause)) => Some(status::describe_cause(user, mail, cause)),
+                None => row
+                    .state
+                    .unsent_reason()
+                    .map(|reason| user.translate_with(&reason.text_id(), "reason", detail)),
             };
-            let reasons =
-                first_outcome.into_iter().chain([reason]).filter(|reason| !reason.is_empty()).collect();
+            let reasons = first_outcome.into_iter().chain(reason).collect();
             Some(RowDetails { row, content: stored_row.content, mail, first_mail, reasons, replacements })
         });
         Ok(details.collect())

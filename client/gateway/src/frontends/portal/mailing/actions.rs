@@ -9,9 +9,10 @@ use futures::future::try_join_all;
 use maud::html;
 
 use super::access::VisibleMailing;
-use super::confirmation::{Questions, repeated_rows};
+use super::confirmation::{questions_about_repeated_rows, repeated_rows};
 use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::frontends::portal::form::{self, FormView, Problem};
+use crate::frontends::portal::questions::Questions;
 use crate::frontends::portal::visit::{Failure, PageResult, User, redirect};
 use crate::frontends::portal::{layout, mail};
 use crate::model::mailing::{RowProgress, RowState};
@@ -67,7 +68,7 @@ pub(in crate::frontends::portal) async fn resume(
     let rows: Vec<_> =
         user.store().mailing_rows(&id, &numbers).await?.into_iter().map(|(row, _)| row).collect();
     let mut skipped_rows = Box::pin(repeated_rows(&user, &visible_mailing.mailing, &rows)).await?;
-    let questions = Questions::about_repeated_rows(&user, &skipped_rows);
+    let questions = questions_about_repeated_rows(&user, &skipped_rows);
     if fields.non_empty("others").is_none() {
         if !questions.are_confirmed(&fields) {
             return Ok(resumption_page(&user, &visible_mailing, &questions, rows.len() - skipped_rows.len()));
@@ -198,6 +199,9 @@ fn withdrawal_page(
     let content = html! {
         p { (user.translate("mailing-withdraw-meaning")) }
         (layout::definition_list(user, &facts))
+        @if visible_mailing.rows.iter().any(|row| row.mail.is_none()) {
+            p.warning { (user.translate("mailing-withdraw-unsigned")) }
+        }
         form method="post" {
             label.check { input type="checkbox" name="notify" checked; (user.translate("mailing-withdraw-notify")) }
             (form.textarea("reason", 3, "portal-reason", Some("portal-reason-hint")))

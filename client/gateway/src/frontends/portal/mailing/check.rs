@@ -13,6 +13,7 @@ use super::table_file::extension;
 use crate::delivery::certify_mail::{self, Preview, SmsTag, SubmissionRejection};
 use crate::delivery::mailing::submission;
 use crate::frontends::portal::form::Problem;
+use crate::frontends::portal::repeated_letters::CONCURRENT_LOOKUPS;
 use crate::frontends::portal::upload::MAX_FILES;
 use crate::frontends::portal::visit::{Failure, User};
 use crate::frontends::portal::{deadline, letter, send_again};
@@ -20,9 +21,6 @@ use crate::model::mailing::{About, CommonLetter, Mailing, Row};
 use crate::model::{MailingId, domain, random_id};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::{Draft, Fields};
-
-/// How many recipients are looked up at once.
-pub(super) const CONCURRENT_LOOKUPS: usize = 8;
 
 /// A mailing that has not been started.
 pub(super) struct DraftMailing {

@@ -218,6 +218,22 @@ impl Columns {
     }
 }
 
+/// Whether a cell is, or has among its words, a heading that gives a column its role.
+pub(super) fn is_known_heading(cell: &str) -> bool {
+    let words = heading_words(cell);
+    let lists = [
+        FIRST_NAME_HEADINGS,
+        SURNAME_HEADINGS,
+        NAME_HEADINGS,
+        PERSON_HEADINGS,
+        REFERENCE_HEADINGS,
+        FILE_HEADINGS,
+    ];
+    let is_entry = |word: &str| word == "file" || lists.iter().any(|list| list.contains(&word));
+    let has_entry = words.windows(1).chain(words.windows(2)).any(|run| is_entry(&run.concat()));
+    !has_digit(cell) && (has_entry || has_word_prefix(cell, EMAIL_HEADINGS))
+}
+
 fn has_digit(cell: &str) -> bool {
     cell.contains(|letter: char| letter.is_ascii_digit())
 }

@@ -58,6 +58,7 @@ pub(in crate::frontends::portal) fn recipients_section(
                     }
                 }
                 p #personal-refusal .error aria-live="assertive" { (form.problem("personal").unwrap_or_default()) }
+                button #personal-omit .link type="button" hidden { (user.translate("portal-upload-omit")) }
                 p #personal-hint .hint { (user.translate("mailing-files-hint")) }
             }
         }

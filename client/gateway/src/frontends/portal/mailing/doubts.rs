@@ -4,23 +4,23 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use fairpost_common::text::sanitized_line;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use unicode_normalization::UnicodeNormalization as _;
 
 use super::access::VisibleMailing;
-use super::check::{CONCURRENT_LOOKUPS, DraftMailing, Findings};
+use super::check::{DraftMailing, Findings};
 use super::columns::column_name;
-use super::confirmation::{lowercase, similar_mailings};
 use super::personal_files::PerRecipientFiles;
+use super::swapped_files::words;
 use super::{table, table_file};
 use crate::common::idn::display_address;
 use crate::delivery::certify_mail::{DailyLimit, SubmissionRejection};
+use crate::frontends::portal::repeated_letters::{CONCURRENT_LOOKUPS, lowercase, mailings_with_subject};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::frontends::portal::{deadline, doubts};
 use crate::model::mailing::Row;
 use crate::model::{domain, is_same};
 use crate::storage::store::portal_drafts::Draft;
 
-/// How many rows or placeholders a warning names.
+/// How many placeholders a warning names.
 const MAX_LISTED_ITEMS: usize = 10;
 const MAX_PLACEHOLDER_CHARS: usize = 100;
 /// German also points guillemets inwards.
@@ -84,10 +84,6 @@ pub(super) async fn add_warnings(
             warnings.push(user.translate_with("mailing-doubt-insider", "recipient", recipient));
         }
     }
-    let mixed_up_rows = rows_with_mixed_up_files(&plan.rows);
-    if !mixed_up_rows.is_empty() {
-        warnings.push(user.translate_with("mailing-doubt-sorted", "rows", abridged_list(&mixed_up_rows)));
-    }
     if plan.rows.len() > 1 && PerRecipientFiles::of(user, draft).await?.are_all_equal() {
         warnings.push(user.translate("mailing-doubt-equal"));
     }
@@ -125,7 +121,8 @@ async fn warn_of_twins_and_bounces(
     warnings: &mut Vec<String>,
 ) -> Result<(), Failure> {
     let DraftMailing { mailing, plan, .. } = draft_mailing;
-    if let Some(VisibleMailing { mailing: other, .. }) = similar_mailings(user, mailing).await?.first() {
+    let similar_mailings = mailings_with_subject(user, &mailing.sender, &mailing.metadata.subject).await?;
+    if let Some(VisibleMailing { mailing: other, .. }) = similar_mailings.first() {
         let id =
             if other.author == mailing.author { "mailing-doubt-twin" } else { "mailing-doubt-colleague" };
         warnings.push(user.translate_with(id, "time", user.texts.date(other.created)));
@@ -145,28 +142,4 @@ async fn warn_of_twins_and_bounces(
         warnings.extend(has_bounced.then(warning));
     }
     Ok(())
-}
-
-/// The rows with a file whose name has another row's reference, but not their own.
-fn rows_with_mixed_up_files(rows: &[Row]) -> Vec<u32> {
-    let references: HashSet<_> = rows.iter().map(|row| words(&row.content.reference)).collect();
-    let word_counts: BTreeSet<_> = references.iter().map(Vec::len).filter(|length| *length > 0).collect();
-    let has_others_file = |row: &&Row| {
-        let row_reference = words(&row.content.reference);
-        row.content.files.iter().map(|file| words(&file.name)).any(|name| {
-            let name_parts = || word_counts.iter().flat_map(|length| name.windows(*length));
-            name_parts().any(|part| references.contains(part))
-                && name_parts().all(|part| part != row_reference)
-        })
-    };
-    rows.iter().filter(has_others_file).map(|row| row.number).collect()
-}
-
-/// Splits text into lower-case runs of letters or of digits. Separators are dropped, since a file name can't contain
-/// all of them.
-fn words(text: &str) -> Vec<String> {
-    let letters: Vec<_> = text.nfc().flat_map(char::to_lowercase).collect();
-    let kind = |letter: &char| (letter.is_alphabetic(), letter.is_numeric());
-    let runs = letters.chunk_by(|one, other| kind(one) == kind(other));
-    runs.filter(|run| run.iter().all(|letter| letter.is_alphanumeric())).map(String::from_iter).collect()
 }

@@ -14,7 +14,7 @@ use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::frontends::portal::archive::Archive;
 use crate::frontends::portal::export;
 use crate::frontends::portal::visit::{Failure, PageResult, User};
-use crate::model::{MailingId, SecondFactor};
+use crate::model::{MailingId, SecondFactor, reference};
 use crate::storage::files::SpooledBuffer;
 
 pub(super) const BATCH_SIZE: usize = 50;
@@ -48,8 +48,8 @@ impl CsvList {
             content.name.clone(),
             content.reference.clone(),
             content.files.iter().map(|file| file.name.as_str()).collect::<Vec<_>>().join(" | "),
-            user.translate(row.state.text_id()),
-            mail.as_ref().map(|mail| mail.exchange.to_string()).unwrap_or_default(),
+            user.translate(row.text_id()),
+            mail.as_ref().map(|mail| reference::mail_number(&mail.exchange).to_owned()).unwrap_or_default(),
             last_cell.to_owned(),
         ];
         Ok(self.0.write_all(&export::csv_lines(user, vec![cells])?)?)
@@ -146,9 +146,12 @@ async fn write_evidence(
     let mut archive = Archive::new(user, zip)?;
     for rows in visible_mailing.rows.chunks(BATCH_SIZE) {
         let entries = visible_mailing.row_details(user, rows).await?.into_iter();
-        let mails: Vec<_> =
-            entries.flat_map(|entry| entry.first_mail.into_iter().chain(entry.replacements)).collect();
-        archive.add(&mails, &user.store().needing_attention(&mails).await?).await?;
+        let mails: Vec<_> = entries
+            .flat_map(|entry| {
+                entry.first_mail.into_iter().chain(entry.replacements.into_iter().map(|(copy, _)| copy))
+            })
+            .collect();
+        archive.add(&mails, &user.store().statuses(&mails).await?).await?;
     }
     archive.finish().await
 }

@@ -11,14 +11,15 @@ use super::list;
 use crate::common::idn::display_address;
 use crate::delivery::mailing::{content_retention_end, stop_notice};
 use crate::frontends::portal::visit::{PageResult, User, link};
-use crate::frontends::portal::{layout, replacement};
+use crate::frontends::portal::{layout, replacement, status};
 use crate::model::MailingId;
+use crate::model::mail_status::{MailStatus, State};
 use crate::model::mailing::{RowProgress, RowState, UNSENT_RETENTION, UnsentReason, counts_by_status};
 
 const PAGE_SIZE: usize = 50;
 
-const fn has_problem(row: &RowProgress) -> bool {
-    row.needs_attention && row.state.is_open()
+fn has_problem(row: &RowProgress) -> bool {
+    row.status.is_some_and(MailStatus::has_delivery_problem)
 }
 
 pub(in crate::frontends::portal) async fn show(
@@ -43,10 +44,11 @@ pub(in crate::frontends::portal) async fn show(
         content_retention_end(user.gateway(), &visible_mailing.mailing, &visible_mailing.rows).await?;
     let undecided_count = visible_mailing.undecided_mails().len();
     let title = &visible_mailing.mailing.metadata.subject;
-    let is_changing = visible_mailing.count_rows(RowState::awaits_invitation) > 0
+    let is_withdrawing = visible_mailing.count_rows(|state| state == RowState::Sent(State::Withdrawing)) > 0
         || undecided_count > 0 && user.query.get("done") == "withdrawal";
+    let is_changing = is_withdrawing || visible_mailing.count_rows(RowState::awaits_invitation) > 0;
     let content = html! {
-        (result_of_action(&user, undecided_count))
+        (result_of_action(&user, is_withdrawing))
         .heading {
             div { h1 { bdi { (title) } } p.soft { (list::summary_line(&user, &visible_mailing)) } }
             @if user.may_send() {
@@ -91,7 +93,7 @@ pub(in crate::frontends::portal) async fn show(
     Ok(layout::page(&user, StatusCode::OK, title, &content))
 }
 
-fn result_of_action(user: &User, undecided_count: usize) -> Html {
+fn result_of_action(user: &User, is_withdrawing: bool) -> Html {
     let number = |name| user.query.get(name).parse().ok().filter(|count| *count > 0);
     html! {
         @if let Some(count) = number("reminded") {
@@ -111,7 +113,7 @@ fn result_of_action(user: &User, undecided_count: usize) -> Html {
             }
         }
         @if user.query.get("done") == "outdated" { p.alert role="alert" { (user.translate("portal-outdated")) } }
-        @if undecided_count > 0 && user.query.get("done") == "withdrawal" {
+        @if is_withdrawing {
             p.note role="status" { (user.translate("portal-withdrawing")) }
         }
     }
@@ -121,10 +123,14 @@ fn progress(user: &User, visible_mailing: &VisibleMailing) -> Html {
     let total = visible_mailing.count_rows(|state| !state.is_unsent());
     let sent = total - visible_mailing.count_rows(RowState::awaits_invitation);
     let numbers = [("count", &*sent.to_string()), ("total", &total.to_string())];
+    let is_stopped = visible_mailing.mailing.stop.is_some()
+        && visible_mailing.count_rows(|state| state == RowState::Waiting) == 0;
     html! {
-        @if sent < total {
+        @if sent < total && is_stopped {
+            p #progress .note { (user.translate_with("mailing-still-leaving", "count", total - sent)) }
+        } @else if sent < total {
             form.card.sending method="post" action={ (visible_mailing.path()) "/stop" } {
-                div #sent {
+                div {
                     label for="progress" { (user.texts.format("mailing-progress", &numbers)) }
                     progress #progress max=(total) value=(sent) {}
                     p.hint { (user.translate("mailing-progress-hint")) }
@@ -260,8 +266,8 @@ fn table(user: &User, entries: &[RowDetails]) -> Html {
                         }
                         td { (content.reference) }
                         td {
-                            @match mail.as_ref().filter(|_| !row.state.is_unsent()) {
-                                Some(mail) => (layout::badge(user, mail, row.needs_attention)),
+                            @match row.status {
+                                Some(status) => (status::badge(user, status)),
                                 None => span.badge.(row.state.status()) { (user.translate(row.state.text_id())) },
                             }
                             (replacement::links(user, "hint", replacements))

@@ -1,5 +1,5 @@
-//! The ZIP file of the letters that have to go by post: those that expired, were declined or were undeliverable,
-//! unless they are marked as handled.
+//! The ZIP file of the letters that have to go by post: those that expired or were declined, undeliverable or
+//! withdrawn, unless they are replaced or marked as handled.
 //!
 //! Each is read from its opening, and so is what was certified. Its files begin with its row's number, in one folder,
 //! so that all print in order. The list names every row that was not accepted, and says which are not included.
@@ -17,8 +17,9 @@ use crate::common::idn::display_address;
 use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::frontends::portal::stored_letter::StoredLetter;
 use crate::frontends::portal::visit::{PageResult, User};
+use crate::model::mail_status::State;
 use crate::model::mailing::RowState;
-use crate::model::{Mail, MailingId, Stage, sender_label};
+use crate::model::{Mail, MailingId, sender_label};
 use crate::storage::files::SpooledBuffer;
 
 /// Windows allows 260 characters for a whole path.
@@ -45,7 +46,7 @@ async fn write(user: &User, visible_mailing: &VisibleMailing, mut zip: ZipStream
     let mut missing_count = 0;
     let mut downloaded_row_numbers = Vec::new();
     for rows in visible_mailing
-        .rows_where(|state| state != RowState::Sent(Stage::Accepted))
+        .rows_where(|state| state != RowState::Sent(State::Accepted))
         .chunks(concurrently::MAX_JOBS)
     {
         let entries = visible_mailing.row_details(user, rows).await?;
@@ -63,7 +64,7 @@ async fn write(user: &User, visible_mailing: &VisibleMailing, mut zip: ZipStream
                 list.add(
                     user,
                     &entry,
-                    if entry.row.is_handled { &remarks } else { listed_only_remark.trim_end() },
+                    if entry.row.is_handled() { &remarks } else { listed_only_remark.trim_end() },
                 )?;
                 continue;
             };

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use fairpost_common::text::sanitized_line;
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::columns::{Candidates, Columns, has_file_extension, has_mostly, may_be_name};
+use super::columns::{Candidates, Columns, has_file_extension, has_mostly, is_known_heading, may_be_name};
 use super::table::{self, Line, Table, TooLarge, UNREAD_CELL};
 use crate::frontends::portal::upload::MAX_FILES;
 use crate::model::mailing::{Row, RowContent, StoredFile};
@@ -22,7 +22,7 @@ const MAX_NAME_CHARS: usize = 79;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RowError {
     StrayQuote,
-    /// In this column, a workbook had neither text nor a whole number.
+    /// In this column, a workbook had a cell whose appearance is unknown.
     UnreadCell(usize),
     NoAddress,
     BadAddress(String),
@@ -103,7 +103,7 @@ impl Plan {
                 || common_files_by_key.contains_key(&key)
                 || key.ends_with(".pdf")
         };
-        let table = Table::read(fields.untrimmed("table"), is_file)?;
+        let table = Table::read(fields.untrimmed("table"), is_file, is_known_heading)?;
         let candidates = Candidates::of(&table, is_file);
         let is_like_file = |cell: &str| is_file(cell) || has_file_extension(cell);
         let guess = Columns::guess(&table, &candidates, is_like_file, is_uploaded);

@@ -9,18 +9,24 @@ async function fetchPage() {
   return response.ok ? new DOMParser().parseFromString(await response.text(), "text/html") : undefined;
 }
 
+// Replaces only the nodes that differ, so that the others keep the focus and a click in progress.
+function update(node, newNode) {
+  if (node.isEqualNode(newNode)) return;
+  const [children, newChildren] = [[...node.childNodes], [...newNode.childNodes]];
+  if (node.cloneNode().isEqualNode(newNode.cloneNode()) && children.length === newChildren.length) {
+    children.forEach((child, index) => update(child, newChildren[index]));
+  } else {
+    node.replaceWith(newNode);
+  }
+}
+
 while (document.querySelector("#refresh")) {
   await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
   const page = await fetchPage().catch(() => undefined);
-  if (page?.querySelector("#refresh")) {
-    // Nothing that can have the focus changes meanwhile.
-    const progress = page.querySelector("#sent");
-    if (progress) document.querySelector("#sent")?.replaceWith(progress);
-  } else if (page) {
-    const target = (control) => control.href ?? control.form?.action;
-    const focused = target(document.activeElement);
-    document.querySelector("main").replaceWith(page.querySelector("main"));
-    const control = [...document.querySelectorAll("main :is(a, button)")].find((other) => target(other) === focused);
-    if (document.activeElement === document.body) control?.focus({ preventScroll: true });
-  }
+  if (!page) continue;
+  const target = (control) => control.href ?? control.form?.action;
+  const focused = target(document.activeElement);
+  update(document.querySelector("main"), page.querySelector("main"));
+  const control = [...document.querySelectorAll("main :is(a, button)")].find((other) => target(other) === focused);
+  if (target(document.activeElement) !== focused) control?.focus({ preventScroll: true });
 }

@@ -11,12 +11,13 @@ use maud::{Html, html};
 
 use super::check::{DraftMailing, Findings};
 use super::columns::{Columns, column_name};
-use super::confirmation::Questions;
+use super::confirmation::questions_at_start;
 use super::plan::Plan;
 use crate::common::idn::display_address;
 use crate::frontends::portal::compose_page::{self, file_link};
 use crate::frontends::portal::draft_state::{self, MAX_DRAFTS, Version};
 use crate::frontends::portal::form::{self, FormView};
+use crate::frontends::portal::questions::Questions;
 use crate::frontends::portal::visit::{Failure, PageResult, User, link, redirect};
 use crate::frontends::portal::{deadline, layout, mail, preview};
 use crate::model::SecondFactor;
@@ -50,7 +51,7 @@ pub(in crate::frontends::portal) async fn show(
     };
     let mut findings = Box::pin(draft_mailing.check(&user, &draft.fields)).await?;
     Box::pin(super::doubts::add_warnings(&user, &draft, &draft_mailing, &mut findings)).await?;
-    let questions = Box::pin(Questions::at_start(&user, &draft_mailing)).await?;
+    let questions = Box::pin(questions_at_start(&user, &draft_mailing)).await?;
     let path = format!("/drafts/{id}");
     let DraftMailing { mailing, letter, plan } = &draft_mailing;
     let needs_phone = matches!(letter.factor, Some(SecondFactor::Sms { .. }));
@@ -70,7 +71,7 @@ pub(in crate::frontends::portal) async fn show(
             @if deadline::is_short(&user, &draft.fields) { input type="hidden" name="short" value="1"; }
             div {
                 @if are_columns_suspect { (columns) }
-                (problems(&user, plan, &findings))
+                (problems(&user, plan, &findings, false))
                 (files(&user, &path, "mailing-unusable", &plan.unusable_files))
                 (files(&user, &path, "mailing-unused", &plan.unused_files))
                 (preview::letter_card(&user, &path, &mailing.metadata.subject, &letter.text, &letter.files))
@@ -84,7 +85,18 @@ pub(in crate::frontends::portal) async fn show(
     Ok(layout::page(&user, status, &title, &content))
 }
 
-fn problems(user: &User, plan: &Plan, findings: &Findings) -> Html {
+/// The review's problems, for the form in which they are corrected.
+pub(in crate::frontends::portal) async fn problems_for_form(
+    user: &User,
+    draft: &Draft,
+) -> Result<Html, Failure> {
+    let Ok(draft_mailing) = DraftMailing::read(user, draft).await? else { return Ok(html! {}) };
+    let findings = Box::pin(draft_mailing.check(user, &draft.fields)).await?;
+    Ok(problems(user, &draft_mailing.plan, &findings, true))
+}
+
+/// In the form, a row's number is a link that selects the row in the table.
+fn problems(user: &User, plan: &Plan, findings: &Findings, is_in_form: bool) -> Html {
     let count = findings.problems.values().map(Vec::len).sum();
     html! {
         @if count > 0 {
@@ -94,8 +106,12 @@ fn problems(user: &User, plan: &Plan, findings: &Findings) -> Html {
                     @for problem in findings.problems.get(&0).into_iter().flatten() { li { (problem) } }
                     @for line in &plan.table.rows {
                         @if let Some(problems) = findings.problems.get(&line.number) {
+                            @let label = user.translate_with("mailing-row", "number", line.number);
                             li {
-                                b { (user.translate_with("mailing-row", "number", line.number)) }
+                                b {
+                                    @if is_in_form { a href="#table" data-line=(line.source) { (label) } }
+                                    @else { (label) }
+                                }
                                 div { @for problem in problems { div { (problem) } } p.hint { (line.excerpt()) } }
                             }
                         }
@@ -192,14 +208,16 @@ fn details(
         }
     }
     let is_ready = findings.problems.is_empty();
+    let flag = |is_set| if is_set { "1" } else { "" };
+    let form_url =
+        link(path, &[("waive", flag(findings.needs_card_or_factor_choice)), ("problems", flag(!is_ready))]);
     html! {
         h2 { (user.translate("portal-details")) }
         (layout::definition_list(user, &facts))
-        .questions { @if is_ready { (questions.render_with_checkbox(user)) } @else { (questions.render()) } }
+        .questions { @if is_ready { (questions.render_with_checkbox(user)) } @else { (questions.render(user)) } }
         .actions {
             @if is_ready { button name="send" value="1" { (user.texts.format_count("mailing-send", plan.rows.len())) } }
-            a.button.second[is_ready]
-                href=(link(path, &[("waive", if findings.needs_card_or_factor_choice { "1" } else { "" })])) {
+            a.button.second[is_ready] href={ (form_url) @if !is_ready { "#problems" } } {
                 (user.translate("portal-edit"))
             }
         }
@@ -272,7 +290,7 @@ pub(in crate::frontends::portal) async fn submit(
     if !is_sending
         || lacks_deadline_warning
         || !Box::pin(draft_mailing.check(&user, &draft.fields)).await?.problems.is_empty()
-        || !Box::pin(Questions::at_start(&user, &draft_mailing)).await?.are_confirmed(&fields)
+        || !Box::pin(questions_at_start(&user, &draft_mailing)).await?.are_confirmed(&fields)
     {
         return Ok(redirect_to_review(false));
     }

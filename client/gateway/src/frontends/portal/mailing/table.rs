@@ -11,9 +11,12 @@ use crate::model::read_address_list;
 
 pub(super) const MAX_ROWS: usize = 1000;
 pub(super) const MAX_COLUMNS: usize = 100;
-/// Stands for a workbook's cell that is neither text nor a whole number.
+/// Stands for a workbook's cell whose appearance the file does not determine.
 pub(super) const UNREAD_CELL: &str = "#?";
 const MAX_HEADING_LINES: usize = 100;
+const MAX_LINES: usize = MAX_ROWS + MAX_HEADING_LINES;
+/// As in "CHF 0.00".
+const MAX_CURRENCY_LETTERS: usize = 3;
 /// More than any address, name, reference or file name may have.
 const MAX_CELL_CHARS: usize = 400;
 /// How many lines decide on the separator.
@@ -31,6 +34,8 @@ pub(super) struct Line {
     /// As a spreadsheet counts: from 1, with empty rows, and without line breaks inside cells.
     pub(super) number: u32,
     pub(super) cells: Vec<String>,
+    /// Its text up to the first line break, by which the form finds it.
+    pub(super) source: String,
     /// Whether a quotation mark has drawn other rows into one of its cells.
     pub(super) has_stray_quote: bool,
     /// Whether such a cell is quoted as a spreadsheet would, and so may just have several lines.
@@ -70,17 +75,26 @@ impl Line {
 
 impl Table {
     /// A line in which `is_file` finds a file's name is never taken for a title.
-    pub(super) fn read(text: &str, is_file: impl Fn(&str) -> bool) -> Result<Self, TooLarge> {
+    pub(super) fn read(
+        text: &str,
+        is_file: impl Fn(&str) -> bool,
+        is_known_heading: fn(&str) -> bool,
+    ) -> Result<Self, TooLarge> {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
         let separator = detect_separator(&text);
+        let addressed_lines = lines(&text, separator).filter(|line| line.has_cell(|cell| cell.contains('@')));
+        let last_address = addressed_lines.take(MAX_LINES + 1).last().map_or(0, |line| line.number);
+        // Formulas that are filled down below the list give zeros, which the sheet may not even show.
+        let is_filler =
+            |line: &Line| line.number > last_address && line.cells.iter().all(|cell| is_zero(cell));
         let mut skipped_lines: Vec<_> =
-            lines(&text, separator).take(MAX_ROWS + MAX_HEADING_LINES + 1).collect();
-        if skipped_lines.len() > MAX_ROWS + MAX_HEADING_LINES
-            || skipped_lines.iter().any(|line| line.cells.len() > MAX_COLUMNS)
+            lines(&text, separator).filter(|line| !is_filler(line)).take(MAX_LINES + 1).collect();
+        if skipped_lines.len() > MAX_LINES || skipped_lines.iter().any(|line| line.cells.len() > MAX_COLUMNS)
         {
             return Err(TooLarge);
         }
-        let mut body_lines = skipped_lines.split_off(first_row_index(&skipped_lines, is_file));
+        let mut body_lines =
+            skipped_lines.split_off(first_row_index(&skipped_lines, is_file, is_known_heading));
         let is_single_column = body_lines.iter().all(|line| line.cells.len() == 1);
         let headings = skipped_lines.last().filter(|line| is_single_column || line.cells.len() > 1);
         let model_line = headings.or_else(|| body_lines.iter().find(|line| !line.has_stray_quote));
@@ -110,6 +124,21 @@ impl Table {
 /// The address in a cell that has exactly one.
 pub(super) fn address(cell: &str) -> Option<Address> {
     read_address_list(cell.contains('@').then_some(cell)?, 1).ok()?.pop()
+}
+
+/// Whether a cell is empty or a zero in some format, such as "0,00 €", or the dash of an accounting format.
+fn is_zero(cell: &str) -> bool {
+    let max_letters = if cell.contains('0') { MAX_CURRENCY_LETTERS } else { 0 };
+    cell != UNREAD_CELL
+        && !cell.contains(|symbol: char| symbol.is_numeric() && symbol != '0')
+        && cell.chars().filter(|symbol| symbol.is_alphabetic()).count() <= max_letters
+}
+
+/// Whether a cell could be an address that has lost its `@`, as "ben.example.net" or "ben example.net".
+fn is_like_mistyped_address(cell: &str) -> bool {
+    cell.rsplit_once('.').filter(|_| !cell.contains('@')).is_some_and(|(rest, ending)| {
+        rest.ends_with(char::is_alphanumeric) && ending.len() > 1 && ending.chars().all(char::is_alphabetic)
+    })
 }
 
 pub(super) fn lowercase_letters(heading: &str) -> String {
@@ -152,6 +181,7 @@ fn lines(text: &str, separator: u8) -> impl Iterator<Item = Line> {
         Some(Line {
             number: u32::try_from(number).unwrap_or(u32::MAX),
             cells: record.iter().take(width.min(MAX_COLUMNS + 1)).map(sanitize_cell).collect(),
+            source: source.lines().find(|line| !line.is_empty()).unwrap_or_default().to_owned(),
             has_stray_quote: record.iter().any(|cell| resembles_rows(&cell)),
             is_well_quoted: record.iter().take(MAX_COLUMNS).filter(resembles_rows).all(is_well_quoted),
             field_count: record.len(),
@@ -167,7 +197,11 @@ fn sanitize_cell(cell: &str) -> String {
 }
 
 /// How many lines are titles and headings.
-fn first_row_index(lines: &[Line], is_file: impl Fn(&str) -> bool) -> usize {
+fn first_row_index(
+    lines: &[Line],
+    is_file: impl Fn(&str) -> bool,
+    is_known_heading: fn(&str) -> bool,
+) -> usize {
     let is_like_address = |cell: &str| cell.contains('@') && (!cell.contains(' ') || address(cell).is_some());
     let leading_lines: Vec<_> = lines
         .iter()
@@ -214,14 +248,20 @@ fn first_row_index(lines: &[Line], is_file: impl Fn(&str) -> bool) -> usize {
     let first_address_index =
         leading_lines.iter().position(|line| line.has_cell(is_like_address)).unwrap_or(leading_lines.len());
     let row_width = lines.iter().find(|line| line.has_cell(is_like_address)).map_or(0, width);
-    // Unrecognized headings have a cell in the address column, whereas a row without an address leaves it empty.
-    let has_address_heading =
-        |line: &Line| !line.cell(Some(column)).is_empty() && width(line) >= row_width.min(2);
-    let first_wide_index = leading_lines
-        .iter()
-        .take(first_address_index)
-        .position(|line| width(line) >= row_width.saturating_sub(1).max(2));
-    index_after_headings(&|index, line| index < first_address_index && has_address_heading(line))
-        .or(first_wide_index)
+    let has_mistyped_address = |line: &Line| is_like_mistyped_address(line.cell(Some(column)));
+    // Headings have a cell in the address column, whereas a row without an address leaves it empty. Without any known
+    // heading, a line is a row: a row that is taken for headings would get no letter, and nobody would notice.
+    let has_other_headings = |line: &Line| {
+        !line.cell(Some(column)).is_empty()
+            && width(line) >= row_width.min(2)
+            && line.has_cell(is_known_heading)
+            && !has_mistyped_address(line)
+    };
+    let is_like_row = |line: &&Line| {
+        width(line) >= row_width.saturating_sub(1).max(2).min(row_width) || has_mistyped_address(line)
+    };
+    let first_like_row = leading_lines.iter().take(first_address_index).position(is_like_row);
+    index_after_headings(&|index, line| index < first_address_index && has_other_headings(line))
+        .or(first_like_row)
         .unwrap_or(first_address_index)
 }

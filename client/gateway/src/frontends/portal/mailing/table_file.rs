@@ -10,15 +10,18 @@ use multer::Field;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-use super::workbook::{self, Refusal};
+use super::columns::column_name;
+use super::table::MAX_COLUMNS;
+use super::workbook::{self, Refusal, VisibleCells};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::storage::store::portal_drafts::Fields;
 
-/// The hidden fields that say how the table was loaded, each with its text.
-pub(super) const LOAD_NOTE_FIELDS: [(&str, &str); 3] = [
+/// The hidden fields that say how the table was loaded, each with its text, which may use the field as `value`.
+pub(super) const LOAD_NOTE_FIELDS: [(&str, &str); 4] = [
     ("table_loaded", "mailing-table-loaded"),
     ("table_guessed", "mailing-table-guessed"),
-    ("table_workbook", "mailing-workbook-loaded"),
+    ("table_hidden_rows", "mailing-hidden-rows"),
+    ("table_hidden_columns", "mailing-hidden-columns"),
 ];
 /// Half of a form's limit, so that the draft can still be saved with its message.
 const MAX_TEXT_BYTES: usize = 1_000_000;
@@ -45,7 +48,8 @@ pub(super) fn is_spreadsheet(name: &str) -> bool {
 
 pub(super) fn render_notes(user: &User, fields: &Fields) -> Html {
     let notes = LOAD_NOTE_FIELDS.into_iter().filter(|(name, _)| fields.non_empty(name).is_some());
-    let sentences: Vec<_> = notes.map(|(_, id)| user.translate(id)).collect();
+    let sentences: Vec<_> =
+        notes.map(|(name, id)| user.translate_with(id, "value", fields.get(name))).collect();
     html! { @if !sentences.is_empty() { p.note role="status" { (sentences.join(" ")) } } }
 }
 
@@ -90,15 +94,17 @@ pub(in crate::frontends::portal) async fn receive(
     let read = move || {
         let _permit = permit;
         match is_zip {
-            true => workbook::read(&bytes).map(|text| (text, false)),
+            true => workbook::read(&bytes).map(|cells| (cells, false)),
             false if has_workbook_name => Err(Refusal::Unreadable),
-            false => decode(&bytes, tld),
+            false => decode(&bytes, tld)
+                .map(|(text, is_guessed)| (VisibleCells { text, ..VisibleCells::default() }, is_guessed)),
         }
     };
-    let (text, is_encoding_guessed) = match spawn_blocking(read).await? {
-        Ok(table) => table,
-        Err(refusal) => return Ok(Some(describe(refusal))),
-    };
+    let (VisibleCells { text, hidden_row_count, hidden_columns }, is_encoding_guessed) =
+        match spawn_blocking(read).await? {
+            Ok(table) => table,
+            Err(refusal) => return Ok(Some(describe(refusal))),
+        };
     if text.len() > MAX_TEXT_BYTES {
         return Ok(Some(too_large()));
     }
@@ -106,9 +112,11 @@ pub(in crate::frontends::portal) async fn receive(
         return Ok(Some(user.translate("mailing-table-empty")));
     }
     fields.0.insert("table".to_owned(), text);
-    for ((name, _), applies) in LOAD_NOTE_FIELDS.into_iter().zip([true, is_encoding_guessed, is_zip]) {
-        fields.0.insert(name.to_owned(), if applies { "1" } else { "" }.to_owned());
-    }
+    let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
+    let hidden_columns: Vec<_> = hidden_columns.into_iter().take(MAX_COLUMNS).map(column_name).collect();
+    let hidden_rows = if hidden_row_count > 0 { hidden_row_count.to_string() } else { String::new() };
+    let values = [flag(!is_zip), flag(is_encoding_guessed), hidden_rows, hidden_columns.join(", ")];
+    fields.0.extend(LOAD_NOTE_FIELDS.into_iter().map(|(name, _)| name.to_owned()).zip(values));
     Ok(None)
 }
 

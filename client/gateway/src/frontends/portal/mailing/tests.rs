@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use unicode_normalization::UnicodeNormalization as _;
 
+use super::number_format::{show_number, show_text};
 use super::plan::{Plan, RowError};
 use super::table::TooLarge;
 use crate::model::mailing::StoredFile;
@@ -48,6 +49,7 @@ fn similar_file_names_do_not_match() {
 
 #[test]
 fn no_recipient_disappears_among_headings_or_quotes() {
+    let bad_address = |cell: &str| RowError::BadAddress(cell.to_owned());
     for (table, row_error) in [
         ("Ida\t\ti.pdf\nBen\tb@example.net\tb.pdf", (1, RowError::NoAddress)),
         ("Name;E-Mail\nIda;\nBen;b@example.net", (2, RowError::NoAddress)),
@@ -59,6 +61,11 @@ fn no_recipient_disappears_among_headings_or_quotes() {
             (2, RowError::BadAddress("none".to_owned())),
         ),
         ("Tenants;March\n1;Ida;i.pdf;\n2;Ben;b.pdf;b@example.net", (2, RowError::NoAddress)),
+        ("ben.example.net;Ben Meier;Flat 1\ni@example.net;Ida;Flat 2", (1, bad_address("ben.example.net"))),
+        ("ben.example.net;Ben;Tenant\ni@example.net;Ida;Owner", (1, bad_address("ben.example.net"))),
+        ("Ben;ben at example\nIda;i@example.net", (1, bad_address("ben at example"))),
+        ("ben.example.net\ni@example.net", (1, bad_address("ben.example.net"))),
+        ("ben.example.net\ni@example.net;Ida;Flat 2", (1, bad_address("ben.example.net"))),
         ("Ida;1;\nBen;2;b@example.net", (1, RowError::NoAddress)),
         ("Ben;b@example.net\nName;E-Mail\nIda;i@example.net", (2, RowError::BadAddress("E-Mail".to_owned()))),
         ("b@example.net\t\"top floor\ni@example.net\tcellar\n", (1, RowError::StrayQuote)),
@@ -179,6 +186,67 @@ fn tables_end_at_their_limits() {
     assert!(plan(&rows(1001), &[]).is_err());
     let wide = |count| format!("a@example.net{}{}", "\tx".repeat(count), "\t".repeat(500));
     assert!(plan(&wide(99), &[]).is_ok() && plan(&wide(100), &[]).is_err());
+}
+
+#[test]
+fn zeros_below_the_last_address_are_empty_lines() {
+    let list = "E-mail;Name;Year\na@example.net;Ida;12\n;;0\nb@example.net;Ben;0\n";
+    for zero in ["0", "0,00 €", "CHF 0.00", "-"] {
+        let table = format!("{list}{};Urs;0\n", format!(";;{zero}\n").repeat(1500));
+        assert_eq!(
+            row_errors(&table, &[]),
+            [(3, RowError::NoAddress), (1505, RowError::NoAddress)],
+            "{zero}"
+        );
+    }
+}
+
+#[test]
+fn number_formats_are_applied_or_refused() {
+    for (code, number, expected) in [
+        ("General", -12, Some("-12")),
+        ("@", 12, Some("12")),
+        ("00000", 1067, Some("01067")),
+        ("00", 1067, Some("1067")),
+        ("\"INV-2027-\"0000", 7, Some("INV-2027-0007")),
+        ("\"No; \"General", 7, Some("No; 7")),
+        ("\\+00\\ 00\\ 000", 4_179_555, Some("+41 79 555")),
+        ("##-00", 5, Some("-05")),
+        ("0;[Red](0);", -5, Some("(5)")),
+        ("0;-0;;@", 0, Some("")),
+        (";;;", 5, Some("")),
+        ("#,##0", 1067, None),
+        ("0.00", 5, None),
+        ("0%", 5, None),
+        ("0000/000", 5, None),
+        ("[$€-407]0", 5, None),
+        ("[<100]000;0", 500, None),
+    ] {
+        assert_eq!(show_number(code, number).as_deref(), expected, "{code}");
+    }
+    for (code, expected) in
+        [("0.00", Some("B2")), ("\"Flat \"@", Some("Flat B2")), (";;;", Some("")), ("@@", None)]
+    {
+        assert_eq!(show_text(code, "B2").as_deref(), expected, "{code}");
+    }
+}
+
+#[test]
+fn a_file_with_another_rows_name_is_found() {
+    let names = ["Ben Meier", "Berg, Ben", "Ida May", "Zoë Müller"];
+    for (files, expected) in [
+        (["Meier", "Berg", "May", "Mueller"], &[][..]),
+        (["May 1", "May 2", "May 3", "May 4"], &[]),
+        (["1", "2", "3", "4"], &[]),
+        (["Ben Berg", "Ben Meier", "Ida May", "Zoë"], &[1, 2]),
+        (["Mueller2026", "Berg2026", "May2026", "Meier2026"], &[1, 4]),
+    ] {
+        let files = files.map(|name| file(name, &format!("Statement {name}.pdf")));
+        let rows = names.iter().zip(&files).zip(1..);
+        let table: String =
+            rows.map(|((name, file), row)| format!("t{row}@example.net\t{name}\t{}\n", file.name)).collect();
+        assert_eq!(super::swapped_files::find_rows(&plan(&table, &files).unwrap().rows), expected, "{table}");
+    }
 }
 
 fn respell(random: &mut StdRng, name: &str) -> String {

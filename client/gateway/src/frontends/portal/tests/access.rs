@@ -147,8 +147,10 @@ async fn no_route_serves_a_recipient_before_acceptance() {
             for list in ["/", "/export.csv", "/certificates.zip"] {
                 for reference in ["", "114", &mail.exchange.as_str()[..16]] {
                     let page = reader.get(&format!("{list}?mailbox={mailbox}&reference={reference}")).await;
+                    // A page repeats the search, and a file has only the mail's number.
+                    let length = if list == "/" { 64 } else { 16 };
                     assert_eq!(
-                        page.expect(200, "").text.contains(mail.exchange.as_str()),
+                        page.expect(200, "").text.contains(&mail.exchange.as_str()[..length]),
                         is_shown,
                         "{to}: {page:?}"
                     );

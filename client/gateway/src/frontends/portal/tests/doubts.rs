@@ -66,10 +66,11 @@ async fn the_default_deadline_counts_from_the_sending() {
 
     let today = anna.get("/export.csv").await.between("\r\n", " ").to_owned();
     let (draft, preview) = anna.compose(&[("last_day", &today)], &[]).await;
-    let (send, [revision]) = (format!("{draft}/send"), preview.expect(200, "name=\"short\"").revision());
+    let (send, [revision, confirmation]) =
+        (format!("{draft}/send"), preview.expect(200, "name=\"short\"").confirmed());
     // As from a preview of the day before.
-    anna.post(&send, &[revision]).await.expect(200, "less than a day");
-    anna.post(&send, &[revision, ("short", "1")]).await.expect(200, "on its way");
+    anna.post(&send, &[revision, confirmation]).await.expect(200, "less than a day");
+    anna.post(&send, &[revision, confirmation, ("short", "1")]).await.expect(200, "on its way");
     anna.get("/export.csv")
         .await
         .expect_all(200, &[&format!(",{today} 24:00:00"), &format!(",{today},,{today},\r\n")]);
@@ -100,22 +101,6 @@ async fn one_message_names_all_rows_without_address() {
     ] {
         anna.preview(&[("to", to)], &[]).await.expect(422, message);
     }
-}
-
-#[tokio::test]
-async fn the_preview_links_to_the_same_open_letter() {
-    let portal = PortalGateway::new().await;
-    let path = portal.log_in(ANNA).await.send(&[], &[]).await.mail_path();
-    let warns = async |user: &str, fields: &[(&str, &str)]| {
-        portal.log_in(user).await.preview(fields, &[]).await.expect(200, "").text.contains(&path)
-    };
-    assert!(warns(ANNA, &[]).await && warns(super::fixture::MANAGER, &[]).await);
-    assert!(!warns("carla@example.org", &[]).await);
-    for field in ["to", "subject", "reference"] {
-        assert!(!warns(ANNA, &[(field, "other@example.net")]).await, "{field}");
-    }
-    portal.set_stage(&portal.mails_of(ANNA).await[0], Stage::Expired).await;
-    assert!(!warns(ANNA, &[]).await);
 }
 
 #[tokio::test]

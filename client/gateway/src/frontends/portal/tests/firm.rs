@@ -64,7 +64,7 @@ async fn only_listed_senders_send_by_any_way() {
     manager.get("/new").await.expect(403, "not permitted");
     manager.post(&format!("{path}/again"), &[]).await.expect(403, "not permitted");
     manager.post(&draft, &LETTER).await.expect(422, "not permitted");
-    manager.post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "not permitted");
+    manager.post(&format!("{draft}/send"), &preview.confirmed()).await.expect(200, "not permitted");
     for (user, status) in [(ANNA, Some(550)), (MANAGER, Some(550)), ("carla@example.org", None)] {
         let result = submit(&limited, user, BEN, &format!("From: {user}\r\n\r\nText\r\n")).await;
         assert_eq!(result.err().map(|rejection| rejection.status().code), status, "{user}");

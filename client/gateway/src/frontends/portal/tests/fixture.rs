@@ -217,6 +217,18 @@ impl Page {
         [("revision", self.between("name=\"revision\" value=\"", "\""))]
     }
 
+    /// The box that confirms the page's questions, ticked.
+    pub(super) fn confirmation(&self) -> (&str, &str) {
+        let value =
+            self.text.split_once("name=\"confirmed\" value=\"").and_then(|(_, rest)| rest.split('"').next());
+        ("confirmed", value.unwrap_or_default())
+    }
+
+    /// A preview's form, with its questions confirmed.
+    pub(super) fn confirmed(&self) -> [(&str, &str); 2] {
+        [self.revision()[0], self.confirmation()]
+    }
+
     #[track_caller]
     pub(super) fn expect_all(&self, status: u16, texts: &[&str]) -> &Self {
         for words in texts {
@@ -319,7 +331,7 @@ impl Browser {
 
     pub(super) async fn send(&self, changes: &[(&str, &str)], files: &[(&str, &str)]) -> Page {
         let (draft, preview) = self.compose(changes, files).await;
-        self.post(&format!("{draft}/send"), &preview.revision()).await
+        self.post(&format!("{draft}/send"), &preview.confirmed()).await
     }
 }
 

@@ -31,8 +31,9 @@ async fn a_letter_is_sent_again_with_everything() {
     let draft = anna.post(&format!("{path}/again"), &[]).await.path;
     assert_eq!(portal.mails_of(ANNA).await.len(), 1);
     let preview = anna.get(&format!("{draft}/preview")).await;
-    assert!(!preview.text.contains("copied"), "{preview:?}");
-    let again = anna.post(&format!("{draft}/send"), &preview.expect(200, text).revision()).await.mail_path();
+    assert!(!preview.text.contains("copied from"), "{preview:?}");
+    let form = [preview.expect(200, text).revision()[0], ("replaces", "no")];
+    let again = anna.post(&format!("{draft}/send"), &form).await.mail_path();
     let second = portal
         .gateway
         .store

@@ -1,6 +1,6 @@
 use fairpost::Timestamp;
 
-use super::fixture::{ANNA, BEN, Page, PortalGateway, address};
+use super::fixture::{ANNA, BEN, Browser, Page, PortalGateway, address};
 use crate::model::{DeliveryReport, Exchange, MailAction, MailId, Stage};
 
 /// 1 January 2026, 23:30 UTC, which is the next day in Rome.
@@ -13,6 +13,16 @@ fn numbers(page: &Page) -> Vec<u64> {
         .skip(1)
         .map(|rest| rest.split(['<', ',']).next().unwrap().parse().unwrap())
         .collect()
+}
+
+async fn numbers_on_all_pages(user: &Browser) -> Vec<u64> {
+    let mut page = user.get("/").await;
+    let mut listed = numbers(&page);
+    while page.text.contains("rel=\"next\"") {
+        page = user.get(page.between("rel=\"next\" href=\"", "\"")).await;
+        listed.extend(numbers(&page));
+    }
+    listed
 }
 
 #[tokio::test]
@@ -57,17 +67,13 @@ async fn the_list_pages_filters_and_puts_problems_first() {
             );
         }
     }
+    assert_eq!(numbers_on_all_pages(&anna).await.len() as u64, COUNT, "no mail is listed twice");
     anna.get("/export.csv").await.expect(200, "Letter 3,case 1,Check delivery,");
     anna.get("/?since=yesterday").await.expect(422, "valid date");
     anna.post("/mails/3/dismiss", &[]).await.expect(200, "451 mailbox busy");
     anna.post("/mails/1/dismiss", &[]).await;
 
-    let mut page = anna.get("/").await;
-    let mut listed = numbers(&page);
-    while page.text.contains("rel=\"next\"") {
-        page = anna.get(page.between("rel=\"next\" href=\"", "\"")).await;
-        listed.extend(numbers(&page));
-    }
+    let listed = numbers_on_all_pages(&anna).await;
     assert_eq!(listed, (0..COUNT).rev().collect::<Vec<_>>());
     for path in ["/export.csv", "/export.csv?reference=CASE", "/certificates.zip"] {
         assert_eq!(numbers(&anna.get(path).await), listed);

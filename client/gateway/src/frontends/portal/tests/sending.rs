@@ -39,7 +39,7 @@ async fn sending_again_after_a_crash_repeats_nothing() {
     store.save_draft(&draft, 1).await.unwrap();
     store.save_draft_progress(&draft).await.unwrap();
     let again = anna.get(&preview).await;
-    anna.post(&send, &again.expect(200, "Already sent to a@example.net").revision())
+    anna.post(&send, &again.expect(200, "Already sent to a@example.net").confirmed())
         .await
         .expect(200, "on its way");
     assert_eq!(portal.mails_of(ANNA).await.len(), 2);

@@ -52,7 +52,7 @@ async fn the_banner_names_the_cause_of_a_bounce() {
     let store = &portal.gateway.store;
     for (reply, advice) in [
         ("550 5.1.1 unknown user", "Check the address"),
-        ("552 5.2.2 over quota", "mailbox of ben@example.net is full"),
+        ("552 5.2.2 over quota", "mailbox is full"),
         ("554 5.7.1 rejected as spam", "refused the invitation"),
     ] {
         let path = anna.send(&[], &[]).await.mail_path();

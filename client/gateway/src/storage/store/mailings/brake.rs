@@ -5,6 +5,7 @@ use sqlx::AssertSqlSafe;
 use sqlx::{AnyConnection, Row as _};
 
 use super::rows::sql_list;
+use crate::model::mail_status::Hold;
 use crate::model::mailing::{About, MAX_IN_FLIGHT, Mailing, MailingPlace, UnsentReason};
 use crate::model::{Attempt, MailId, MailingId, TaskKind};
 use crate::storage::store::task_order::CLEAR_QUEUE_POSITION_SQL;
@@ -12,7 +13,7 @@ use crate::storage::store::tasks::LEASE;
 use crate::storage::store::{Result, Store, millis, time, withdrawals};
 
 /// No task takes longer, so an older slot belongs to a gateway that has died.
-pub(super) const SEND_SLOT_TIMEOUT_MILLIS: i64 = 600_000;
+const SEND_SLOT_TIMEOUT_MILLIS: i64 = 600_000;
 
 /// The values of `mailing_rows.brake`, which keeps back an invitation that has not left.
 #[derive(Clone, Copy)]
@@ -21,6 +22,20 @@ pub(super) enum Brake {
     /// Until a user continues the mailing.
     Stopped = 1,
     Withdrawn = 2,
+}
+
+/// Reads `mailing_rows.brake`.
+pub(in crate::storage::store) const fn hold(brake: i64) -> Option<Hold> {
+    match brake {
+        _ if brake == Brake::None as i64 => None,
+        _ if brake == Brake::Stopped as i64 => Some(Hold::Stopped),
+        _ => Some(Hold::Withdrawn),
+    }
+}
+
+/// Whether the invitation that took its send slot at `offered_millis` is still being handed over.
+pub(in crate::storage::store) fn is_at_relay(offered_millis: i64) -> bool {
+    millis(fairpost::now()) < offered_millis + SEND_SLOT_TIMEOUT_MILLIS
 }
 
 /// The SQL condition that a mail's invitation may be sent: its mailing has not put it on hold, and no withdrawal is

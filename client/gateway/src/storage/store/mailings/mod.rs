@@ -23,7 +23,7 @@ use super::{Result, Store, address, millis, tasks, time};
 use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_RETENTION, UnsentReason};
 use crate::model::{AddressOrDomain, MailingAction, MailingId, domain};
 use brake::Brake;
-pub(super) use brake::{hold_unsent_mails_sql, is_sendable_sql};
+pub(super) use brake::{hold, hold_unsent_mails_sql, is_at_relay, is_sendable_sql};
 pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
 pub(super) use rows::claim_row;
 pub(crate) use summaries::SummaryState;

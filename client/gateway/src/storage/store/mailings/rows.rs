@@ -5,11 +5,9 @@ use sqlx::AssertSqlSafe;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
-use super::Brake;
-use super::brake::SEND_SLOT_TIMEOUT_MILLIS;
 use crate::model::mailing::{Row, RowProgress, RowState, UnsentReason};
-use crate::model::{Exchange, Mail, MailingId, Stage};
-use crate::storage::store::attention::REPLACED_STEP;
+use crate::model::{Mail, MailingId};
+use crate::storage::store::mail_status::{read_status, status_columns};
 use crate::storage::store::{Result, Store, address, decode_error, millis, time};
 
 impl Store {
@@ -26,18 +24,17 @@ impl Store {
     ) -> Result<Vec<RowProgress>> {
         // `told` counts the obstacles that summaries have reported.
         let query = format!(
-            "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.brake, r.handled, r.offered, \
-             r.downloaded, m.stage, m.expires, m.attention, m.undecidable, m.restored, \
-             (SELECT MIN(happened) FROM timeline WHERE m.stage = 'expired' AND exchange = m.exchange \
-             AND step = 'invited') AS invited, \
-             (SELECT MIN(exchange) FROM timeline WHERE exchange = m.exchange AND step = '{REPLACED_STEP}') AS replaced \
-             FROM mailing_rows r LEFT JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 ORDER BY r.number"
+            "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.downloaded, mails.expires, \
+             mails.exchange, {} FROM mailing_rows r LEFT JOIN mails ON mails.id = r.mail WHERE r.mailing = $1 \
+             ORDER BY r.number",
+            status_columns()
         );
         let mut rows = Vec::new();
         for stored_row in self.database.fetch_all(sqlx::query(AssertSqlSafe(query.as_str())).bind(id)).await?
         {
             let mut row = read_progress(&stored_row)?;
-            let mut pending = Vec::from_iter(stored_row.try_get::<Option<Exchange>, _>("replaced")?);
+            let is_replaced = row.status.is_some_and(|status| status.is_replaced);
+            let mut pending = if is_replaced { vec![stored_row.try_get("exchange")?] } else { Vec::new() };
             let mut replacements = Vec::new();
             while !pending.is_empty() {
                 let copies = self.replacements(&pending).await?.into_iter().map(|(_, copy)| copy);
@@ -47,7 +44,8 @@ impl Store {
             }
             if !replacements.is_empty() {
                 replacements.sort_by_key(|mail| mail.created);
-                row.follow_replacements(&replacements, &self.needing_attention(&replacements).await?);
+                let statuses = self.statuses(&replacements).await?;
+                row.follow_replacements(&replacements, |mail| statuses.of(mail));
             }
             rows.push(row);
         }
@@ -173,33 +171,13 @@ fn read_row_number(row: &AnyRow) -> Result<u32> {
 }
 
 fn read_progress(row: &AnyRow) -> Result<RowProgress> {
-    let is_undecidable = row.try_get::<Option<i64>, _>("undecidable")?.is_some();
-    let brake: i64 = row.try_get("brake")?;
-    let is_invited = row.try_get::<Option<i64>, _>("invited")?.is_some();
-    let is_restored = row.try_get::<Option<i64>, _>("restored")? == Some(1);
-    let needs_attention = row.try_get::<Option<i64>, _>("attention")? == Some(1);
-    let offered_at: Option<i64> = row.try_get("offered")?;
-    let is_at_relay = offered_at.is_some_and(|at| millis(fairpost::now()) < at + SEND_SLOT_TIMEOUT_MILLIS);
-    let state = match row.try_get::<&str, _>("state")? {
-        "waiting" => RowState::Waiting,
-        "sent" => match Stage::from_name(row.try_get("stage")?).ok_or_else(|| decode_error("stage"))? {
-            stage if is_undecidable && !stage.is_end() => RowState::Undecidable,
-            // No stop holds an invitation that is being handed over.
-            Stage::Sealed if is_at_relay && !is_restored => RowState::Sent(Stage::Sealed),
-            Stage::Sealed if brake == Brake::Stopped as i64 => RowState::InvitationHeld(if is_restored {
-                UnsentReason::RestoredFromBackup
-            } else {
-                UnsentReason::Stopped
-            }),
-            Stage::Sealed if brake != Brake::None as i64 => RowState::InvitationHeld(UnsentReason::Withdrawn),
-            // The mailing was never resumed, so this letter must not be sent on paper either.
-            Stage::Expired if brake != Brake::None as i64 && !is_invited => {
-                RowState::Unsent(UnsentReason::Expired)
-            }
-            stage => RowState::Sent(stage),
-        },
+    let name: &str = row.try_get("state")?;
+    let status = (name == "sent").then(|| read_status(row)).transpose()?;
+    let state = match status {
+        Some(status) => RowState::of(status),
+        None if name == "waiting" => RowState::Waiting,
         // A later version may know more reasons.
-        name => RowState::Unsent(
+        None => RowState::Unsent(
             UnsentReason::ALL
                 .into_iter()
                 .find(|reason| reason.name() == name)
@@ -212,10 +190,8 @@ fn read_progress(row: &AnyRow) -> Result<RowProgress> {
         state,
         mail: row.try_get("mail")?,
         expires: row.try_get::<Option<i64>, _>("expires")?.map(time),
-        needs_attention,
+        status,
         is_downloaded: row.try_get::<i64, _>("downloaded")? == 1,
-        is_handled: state.needs_paper_letter()
-            && (!needs_attention || row.try_get::<i64, _>("handled")? == 1),
         report_count: row.try_get("reports")?,
         reported_obstacles: row.try_get("told")?,
         original: None,

@@ -9,6 +9,7 @@ use super::{id, resume, run_row, run_watcher, send, start};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::deliver;
 use crate::delivery::queue::{self, delays};
+use crate::model::mail_status::State;
 use crate::model::mailing::{RowState, count};
 use crate::model::{Attempt, Mail, MailAction, Stage, TaskOutcome};
 use crate::testing::postgres;
@@ -131,7 +132,7 @@ async fn a_withdrawal_ends_the_mailing() {
     portal.start_queue();
     portal.await_mail(ANNA, "Mailing finished").await;
     let rows = store.mailing_progress(&id(&path)).await.unwrap();
-    assert_eq!(count(&rows, |state| state == RowState::Sent(Stage::Withdrawn)), 2);
+    assert_eq!(count(&rows, |state| state == RowState::Sent(State::Withdrawn)), 2);
     assert!(portal.mailboxes.mails_to(BEN).is_empty());
 }
 

@@ -91,7 +91,7 @@ async fn placeholders_and_shared_spreadsheets_get_a_warning() {
 async fn unreadable_files_are_named_before_and_after() {
     let (portal, anna) = PortalGateway::with_anna().await;
     let files = [("1.pdf", "%PDF-"), ("2.pdf", "<html>Error"), ("3.rpmsg", "a"), ("4.xlsx", "b")];
-    let table = files.map(|(name, _)| format!("{BEN};{name}\n")).concat();
+    let table = files.map(|(name, _)| format!("{BEN};{name};Flat {name:.1}\n")).concat();
     let review = submit(&anna, &anna.get("/new").await.path, &[("table", &table)], &files).await;
     assert_eq!(review.text.matches("class=\"warning\"").count(), 2, "{review:?}");
     let path = press_send(&anna, &review).await.path;

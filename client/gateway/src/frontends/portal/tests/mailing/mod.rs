@@ -11,6 +11,7 @@ mod random;
 mod replacements;
 mod review;
 mod slow_services;
+mod statuses;
 mod storage;
 mod table_file;
 mod workbook;
@@ -48,15 +49,8 @@ async fn prepare(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> P
     submit(browser, &browser.get("/new").await.path, &[&[("table", &*table)], fields].concat(), &files).await
 }
 
-/// The box that confirms a page's questions, ticked.
-fn confirmation(page: &Page) -> (&str, &str) {
-    let value =
-        page.text.split_once("name=\"confirmed\" value=\"").and_then(|(_, rest)| rest.split('"').next());
-    ("confirmed", value.unwrap_or_default())
-}
-
 async fn press_send(browser: &Browser, review: &Page) -> Page {
-    browser.post(&review.path, &[review.revision()[0], ("send", "1"), confirmation(review)]).await
+    browser.post(&review.path, &[review.revision()[0], ("send", "1"), review.confirmation()]).await
 }
 
 /// Starts a mailing, and returns the path of its page.
@@ -102,7 +96,7 @@ async fn resume(browser: &Browser, path: &str) {
         let action = format!("{path}/resume{}", rest.split('"').next().unwrap());
         let page = browser.post(&action, &[]).await;
         if page.path == action {
-            browser.post(&action, &[confirmation(&page)]).await;
+            browser.post(&action, &[page.confirmation()]).await;
         }
     }
 }

@@ -120,7 +120,7 @@ async fn only_failed_letters_are_printed() {
         anna.get(&format!("{path}?status=expired")).await.expect(200, "Flat 5").text.matches("Flat").count(),
         1
     );
-    anna.post(&format!("{path}/dismiss?seen=2"), &[]).await.expect(200, "3 letters were not accepted");
+    anna.post(&format!("{path}/dismiss?seen=2"), &[]).await.expect(200, "4 letters were not accepted");
     let later = mails[0].expires.plus(Span::from_seconds(40 * 86_400));
     Box::pin(cleanup::remove_old(&portal.gateway, later)).await.unwrap();
 
@@ -128,14 +128,14 @@ async fn only_failed_letters_are_printed() {
     let download = async || unpack_zip(&anna.get(&format!("{path}/paper.zip")).await.bytes, 0);
     let files = download().await;
     let text = |name: &str| String::from_utf8_lossy(&files[name]);
-    assert_eq!(files.len(), 3 * 3 + 1, "{:?}", files.keys());
-    for row in [4, 5, 7] {
+    assert_eq!(files.len(), 4 * 3 + 1, "{:?}", files.keys());
+    for row in [4, 5, 6, 7] {
         assert_eq!(text(&format!("000{row}-1_{row}.pdf")), format!("%PDF-Rent {row}"));
         assert!(text(&format!("000{row}-0_Message.txt")).contains("The rent rises."));
     }
     let index = text("index.csv");
     assert_eq!(index.lines().skip(1).map(|line| &line[..1]).collect::<String>(), "1245678");
-    assert!(index.matches("Not included").count() == 4 && index.contains("Sending was stopped"), "{index}");
+    assert!(index.matches("Not included").count() == 3 && index.contains("Sending was stopped"), "{index}");
     portal.gateway.store.files().remove(&mails[3].opening_file()).await.unwrap();
     assert!(download().await.contains_key("INCOMPLETE.txt"));
     // One more fails after the download, and a late report comes for a letter that has been posted.
@@ -155,7 +155,7 @@ async fn only_failed_letters_are_printed() {
     let files = download().await;
     assert!(files.keys().all(|name| name.starts_with("0002-") || name == "index.csv") && files.len() == 4);
     for list in [files["index.csv"].clone(), anna.get(&format!("{path}/list.csv")).await.bytes] {
-        assert_eq!(String::from_utf8(list).unwrap().matches(",Handled\r\n").count(), 3);
+        assert_eq!(String::from_utf8(list).unwrap().matches(",Handled\r\n").count(), 4);
     }
     for reason in UnsentReason::ALL {
         assert_ne!(

@@ -1,8 +1,8 @@
 //! Letters that were sent again, and so need no paper.
 
-use super::super::fixture::{ANNA, BEN, Browser, MANAGER, PortalGateway, address};
+use super::super::fixture::{ANNA, BEN, Browser, MANAGER, Page, PortalGateway, address};
 use super::{Pairs, resume, run_watcher, send, start};
-use crate::model::{Mail, MailAction, Stage};
+use crate::model::{DeliveryReport, Mail, MailAction, Stage};
 use crate::testing::{postgres, unpack_zip};
 
 const OLA: &str = "ola@example.net";
@@ -21,8 +21,9 @@ async fn send_again(
         [("to", OLA), ("subject", "New rent"), ("text", "The rent rises."), ("reference", reference)];
     let preview = user.edit(&draft, &[&fields, changes].concat()).await;
     let is_proposed = preview.text.contains("\"yes\" checked");
-    let mut form = preview.revision().to_vec();
-    form.extend(choice.unwrap_or(is_proposed).then_some(("replaces", "yes")));
+    let mut form = preview.confirmed().to_vec();
+    let [yes, no] = if preview.text.contains("can still be accepted") { ["keep", "no"] } else { ["yes", ""] };
+    form.push(("replaces", if choice.unwrap_or(is_proposed) { yes } else { no }));
     let sent = user.post(&format!("{draft}/send"), &form).await;
     let stored = portal.gateway.store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
     assert!(stored.progress.original.is_none());
@@ -110,8 +111,8 @@ async fn a_partial_copy_counts_for_the_same_recipient() {
         let draft = anna.copy(&mail).await;
         let to = format!("{first}; zoe@example.net");
         let preview = anna.edit(&draft, &[("to", to.as_str()), ("subject", "Rent"), ("text", "Again")]).await;
-        let [revision] = preview.revision();
-        anna.post(&format!("{draft}/send"), &[revision, ("replaces", choice)]).await;
+        let [revision, confirmation] = preview.confirmed();
+        anna.post(&format!("{draft}/send"), &[revision, confirmation, ("replaces", choice)]).await;
         assert_eq!(is_printed(&anna, &path).await, !is_replaced, "{first} {choice}");
         let retry = anna.get(&format!("{draft}/preview")).await;
         retry.expect(200, &format!("Already sent to {first}."));
@@ -213,4 +214,92 @@ async fn continuing_does_not_send_a_replaced_letter() {
     for (mail, is_held) in mails.iter().zip([true, false]) {
         assert_eq!(portal.gateway.store.is_held(&mail.id).await.unwrap(), is_held);
     }
+}
+
+/// Starts a mailing whose invitation to Ben is delayed, and readdresses a copy to Ola. Returns the mailing's path, the
+/// original, and the copy's preview.
+async fn readdress_open_letter(portal: &PortalGateway, user: &Browser) -> (String, Mail, Page) {
+    let path = start(user, &[BEN], &[]).await;
+    let mail = send(&portal.gateway, &path, [1]).await.remove(0);
+    portal.set_stage(&mail, Stage::Sent).await;
+    portal
+        .gateway
+        .store
+        .add_report(&mail.id, &DeliveryReport::Delayed("451 later".to_owned()), None)
+        .await
+        .unwrap();
+    let fields = [("to", OLA), ("subject", "New rent"), ("text", "The rent rises."), ("reference", "Flat 1")];
+    let preview = user.edit(&user.copy(&mail).await, &fields).await;
+    (path, mail, preview)
+}
+
+async fn choose(user: &Browser, preview: &Page, choice: &str) -> Page {
+    let [revision, confirmation] = preview.confirmed();
+    user.post(&preview.path.replace("/preview", "/send"), &[revision, confirmation, ("replaces", choice)])
+        .await
+}
+
+#[tokio::test]
+async fn an_open_original_needs_a_choice_and_keeps_its_warning() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let (_, original, preview) = readdress_open_letter(&portal, &anna).await;
+    assert!(!preview.expect(200, "can still be accepted and read").text.contains(" checked"));
+    for no_choice in ["", "yes"] {
+        choose(&anna, &preview, no_choice).await.expect(200, "What should happen to it?");
+    }
+    assert_eq!(portal.mails_of(ANNA).await.len(), 1);
+    choose(&anna, &preview, "keep").await.expect(200, &format!("Replaces the mail to {BEN}"));
+    assert!(!portal.gateway.store.has_task(&MailAction::Withdraw.on(&original.id)).await.unwrap());
+    anna.get("/?status=attention").await.expect(200, original.exchange.as_str());
+    anna.get(&format!("/mails/{}", original.exchange)).await.expect(200, "can still accept and read it");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_original_is_withdrawn_on_request() {
+    let (mut portal, anna) = PortalGateway::with_anna().await;
+    let (path, original, preview) = readdress_open_letter(&portal, &anna).await;
+    portal.start_queue();
+    // The page reloads until the withdrawal is recorded.
+    choose(&anna, &preview, "withdraw").await.expect(200, &format!("{:.16} (Withdrawn)", original.exchange));
+    assert!(!anna.get("/?status=attention").await.text.contains(original.exchange.as_str()));
+    assert!(!is_printed(&anna, &path).await);
+}
+
+#[tokio::test]
+async fn an_acceptance_before_the_click_stops_the_replacement() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let (_, original, preview) = readdress_open_letter(&portal, &anna).await;
+    portal.set_stage(&original, Stage::Accepted).await;
+    choose(&anna, &preview, "withdraw").await.expect(200, "has been accepted in the meantime");
+    assert_eq!(portal.mails_of(ANNA).await.len(), 1);
+    choose(&anna, &preview, "").await.mail_path();
+}
+
+#[tokio::test]
+async fn an_acceptance_after_the_replacement_is_reported() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let (path, original, preview) = readdress_open_letter(&portal, &anna).await;
+    let copy_path = choose(&anna, &preview, "keep").await.mail_path();
+    portal.set_stage(&original, Stage::Accepted).await;
+    anna.get("/?status=attention").await.expect(200, original.exchange.as_str());
+    for page in [format!("/mails/{}", original.exchange), copy_path.clone()] {
+        anna.get(&page).await.expect(200, &format!("{BEN} has accepted the mail that you replaced"));
+    }
+    // The wrong person's acceptance does not settle the row.
+    portal.set_stage(&portal.mail_at(&copy_path).await, Stage::Expired).await;
+    assert!(is_printed(&anna, &path).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_notification_of_an_acceptance_names_the_replacement() {
+    let (mut portal, anna) = PortalGateway::with_anna().await;
+    let original = portal.mail_at(&anna.send(&[], &[]).await.mail_path()).await;
+    send_again(&portal, &anna, &original, &[], Some(true)).await;
+    portal.start_queue();
+    portal.accept(BEN).await;
+    let text = portal.await_mail(ANNA, "Accepted:").await.body_text(0).unwrap().into_owned();
+    assert!(
+        text.split_whitespace().collect::<Vec<_>>().join(" ").contains("the mail that you replaced"),
+        "{text}"
+    );
 }

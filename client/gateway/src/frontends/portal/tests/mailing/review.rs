@@ -111,7 +111,7 @@ async fn no_two_rows_share_a_second_factor() {
     assert_eq!(list.lines().count(), 3);
     for (mail, line) in mails.iter().zip(list.lines().skip(1)) {
         let Some(SecondFactor::Passphrase { passphrase, .. }) = &mail.options.factor else { panic!() };
-        assert!(line.ends_with(&format!("{},{passphrase}", mail.exchange)));
+        assert!(line.ends_with(&format!("{:.16},{passphrase}", mail.exchange)));
         for file in ["certificates.zip", "paper.zip", "list.csv"] {
             assert!(
                 !anna.get(&format!("{path}/{file}")).await.expect(200, "Flat 2").text.contains(passphrase)

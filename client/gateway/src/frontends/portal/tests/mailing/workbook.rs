@@ -1,4 +1,4 @@
-//! A table that is loaded from a workbook. LibreOffice has written `inputs/tenants.*`.
+//! A table that is loaded from a workbook. LibreOffice has written `inputs/tenants.*` and `inputs/filtered.*`.
 
 use std::io::{Cursor, Read as _, Write as _};
 
@@ -11,6 +11,8 @@ use super::table_file::{letters, load};
 
 const XLSX: &[u8] = include_bytes!("../inputs/tenants.xlsx");
 const ODS: &[u8] = include_bytes!("../inputs/tenants.ods");
+const FILTERED_XLSX: &[u8] = include_bytes!("../inputs/filtered.xlsx");
+const FILTERED_ODS: &[u8] = include_bytes!("../inputs/filtered.ods");
 const SHEET: &str = "xl/worksheets/sheet2.xml";
 const CONTENT: &str = "content.xml";
 
@@ -42,9 +44,48 @@ async fn a_workbook_gives_the_same_as_pasting() {
     pasted.expect_all(200, &["Send 3 letters", "Row 8"]);
     for (name, workbook) in [("a.xlsx", XLSX), ("a.ods", ODS), ("renamed.csv", XLSX), ("renamed.xlsx", ODS)] {
         let review = load(&anna, name, workbook).await;
-        assert_eq!(letters(review.expect(200, "filtered out or hidden")), letters(&pasted), "{name}");
+        assert_eq!(letters(&review), letters(&pasted), "{name}");
+        assert!(!review.text.contains("class=\"note\""), "{review:?}");
     }
     assert_eq!(portal.stored_draft_files(), 0);
+}
+
+/// Rows 2, 4 and 5 are filtered out, and row 7 and column B are hidden. Formulas give zeros down to row 50.
+#[tokio::test]
+async fn a_workbook_gives_what_its_user_saw() {
+    let (_portal, anna) = PortalGateway::with_anna().await;
+    let shown = "E-mail\t\tName\tReference\tStatus\tRent\tYear\tDue\n\nben@example.net\t\tBen Meier\t01067\n\n\n\
+                 zoe@example.net\t\tZoë Keller\tINV-2027-0007\n\nola@example.net\t\tOla Lind\t2027/114\n\
+                 kim@example.net\t\tKim Vogel\tFlat B2\nlea@example.net\t\tLea Frei\t4711";
+    let pasted = submit(&anna, &anna.get("/new").await.path, &[("table", shown)], &[]).await;
+    for workbook in [FILTERED_XLSX, FILTERED_ODS] {
+        let review = load(&anna, "a.xlsx", workbook).await;
+        review.expect_all(200, &["Send 5 letters", "filters them: 4.", "columns that were left out: B."]);
+        assert_eq!(letters(&review), letters(&pasted));
+        assert_eq!(review.confirmation().1, "", "an ordinary mailing needs no tick");
+    }
+}
+
+#[tokio::test]
+async fn an_amount_is_read_only_if_the_file_has_its_text() {
+    let (_portal, anna) = PortalGateway::with_anna().await;
+    for (workbook, status, text) in
+        [(FILTERED_XLSX, 422, "In column F"), (FILTERED_ODS, 200, "<td>1,200.00</td>")]
+    {
+        let review = load(&anna, "a.xlsx", workbook).await;
+        anna.post(&review.path, &[review.revision()[0], ("address", "0"), ("reference", "5")])
+            .await
+            .expect(status, text);
+    }
+}
+
+#[tokio::test]
+async fn a_comment_is_no_part_of_a_number() {
+    let (_portal, anna) = PortalGateway::with_anna().await;
+    let comment =
+        "<office:annotation><text:p>Ask Eva</text:p></office:annotation><text:p>A&amp;<text:s/>01067";
+    let workbook = edited(FILTERED_ODS, CONTENT, "<text:p>01067", comment);
+    load(&anna, "a.ods", &workbook).await.expect(200, "<td>A&amp; 01067</td>");
 }
 
 #[tokio::test]
