@@ -109,7 +109,7 @@ function clearFailure(input) {
 async function upload(chosen, input) {
   const pending = (failures.get(input) ?? []).filter(({ name }) => !chosen.some((file) => file.name === name));
   const files = [...pending, ...chosen].filter((file) => !arrived.has(key(file, input)));
-  clearFailure(input);
+  if (failures.get(input)?.length) clearFailure(input);
   const { room, refusal } = part(input, "attached").dataset;
   const total = bytes(files);
   lastStatus = undefined;
@@ -162,8 +162,9 @@ form.addEventListener("input", ({ target }) => {
 
 form.addEventListener("change", ({ target }) => {
   if (target.type !== "file") return;
+  // A refusal ends with the next selection. One that arrives after it stays, since the user has not seen it yet.
+  if (target.files.length && !failures.get(target)?.length) clearFailure(target);
   if (target.name === "table_file") {
-    clearFailure(target);
     if (target.files.length) form.requestSubmit(part(target, "load"));
     return;
   }

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use fairpost_common::text::sanitized_line;
 use futures::{StreamExt as _, stream};
 
-use super::columns::column_name;
 use super::personal_files::MAX_MAILING_BYTES;
 use super::plan::{MAX_REFERENCE_CHARS, Plan, RowError};
-use super::table::{MAX_COLUMNS, MAX_ROWS};
+use super::table::{MAX_COLUMNS, MAX_ROWS, column_name};
 use super::table_file::extension;
 use crate::delivery::certify_mail::{self, Preview, SmsTag, SubmissionRejection};
 use crate::delivery::mailing::submission;

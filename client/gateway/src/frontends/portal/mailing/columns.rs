@@ -331,9 +331,3 @@ fn has_word_prefix(heading: &str, prefixes: &[&str]) -> bool {
         is_mentioned
     })
 }
-
-/// A column's name in a spreadsheet: A to Z, then AA.
-pub(super) fn column_name(column: usize) -> String {
-    let letter = |index: usize| ('A'..='Z').nth(index);
-    (column / 26).checked_sub(1).and_then(letter).into_iter().chain(letter(column % 26)).collect()
-}

@@ -4,8 +4,8 @@
 use std::collections::{HashMap, HashSet};
 
 use super::check::DraftMailing;
-use super::columns::column_name;
 use super::swapped_files;
+use super::table::column_name;
 use crate::frontends::portal::questions::Questions;
 use crate::frontends::portal::repeated_letters::{EarlierLetters, Reference, lowercase};
 use crate::frontends::portal::visit::{Failure, User};

@@ -7,9 +7,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::access::VisibleMailing;
 use super::check::{DraftMailing, Findings};
-use super::columns::column_name;
 use super::personal_files::PerRecipientFiles;
 use super::swapped_files::words;
+use super::table::column_name;
 use super::{table, table_file};
 use crate::common::idn::display_address;
 use crate::delivery::certify_mail::{DailyLimit, SubmissionRejection};

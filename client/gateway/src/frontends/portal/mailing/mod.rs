@@ -3,7 +3,8 @@
 //! | module | its job |
 //! |---|---|
 //! | `compose`, `table_file`, `personal_files` | the table and the files in a draft's form |
-//! | `workbook`, `ods_scan`, `xlsx_visibility`, `number_format` | reads a workbook as its user saw it |
+//! | `workbook`, `workbook_limits` | reads a workbook as its user saw it |
+//! | `ods_scan`, `xlsx_visibility`, `visibility`, `number_format` | what its sheets hide, and how they show values |
 //! | `table`, `columns`, `plan` | reads the table, and gives each row its files |
 //! | `check`, `doubts`, `review` | finds all problems and warnings; shows them, previews rows, and starts the mailing |
 //! | `confirmation`, `swapped_files` | asks about likely slips, at the start and when sending continues |
@@ -35,5 +36,7 @@ mod table;
 pub(super) mod table_file;
 #[cfg(test)]
 mod tests;
+mod visibility;
 mod workbook;
+mod workbook_limits;
 mod xlsx_visibility;

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use quick_xml::events::{BytesStart, Event};
 
 use super::table::UNREAD_CELL;
-use super::workbook::{Budget, MAX_CELLS, MAX_UNPACKED_BYTES, Refusal, Visibility};
+use super::visibility::Visibility;
+use super::workbook_limits::{Budget, MAX_CELLS, MAX_UNPACKED_BYTES, Refusal};
 
 /// What an .ods file says about a sheet's appearance, and calamine does not report.
 #[derive(Default)]

@@ -10,9 +10,10 @@ use fairpost_common::text::sanitized_line;
 use maud::{Html, html};
 
 use super::check::{DraftMailing, Findings};
-use super::columns::{Columns, column_name};
+use super::columns::Columns;
 use super::confirmation::questions_at_start;
 use super::plan::Plan;
+use super::table::column_name;
 use crate::common::idn::display_address;
 use crate::frontends::portal::compose_page::{self, file_link};
 use crate::frontends::portal::draft_state::{self, MAX_DRAFTS, Version};

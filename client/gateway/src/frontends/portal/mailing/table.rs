@@ -141,6 +141,12 @@ fn is_like_mistyped_address(cell: &str) -> bool {
     })
 }
 
+/// A column's name in a spreadsheet: A to Z, then AA.
+pub(super) fn column_name(column: usize) -> String {
+    let letter = |index: usize| ('A'..='Z').nth(index);
+    (column / 26).checked_sub(1).and_then(letter).into_iter().chain(letter(column % 26)).collect()
+}
+
 pub(super) fn lowercase_letters(heading: &str) -> String {
     heading.chars().filter(|letter| letter.is_alphabetic()).flat_map(char::to_lowercase).collect()
 }

@@ -10,9 +10,9 @@ use multer::Field;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-use super::columns::column_name;
-use super::table::MAX_COLUMNS;
-use super::workbook::{self, Refusal, VisibleCells};
+use super::table::{MAX_COLUMNS, column_name};
+use super::workbook::{self, VisibleCells};
+use super::workbook_limits::{MAX_FILE_BYTES, MAX_UNPACKED_BYTES, Refusal};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::storage::store::portal_drafts::Fields;
 
@@ -66,8 +66,8 @@ pub(in crate::frontends::portal) async fn receive(
         Refusal::Unreadable => user.translate("mailing-table-unreadable"),
         Refusal::NoText => user.translate("mailing-table-no-text"),
         Refusal::TooLarge => {
-            let [size, unpacked] = [workbook::MAX_FILE_BYTES, workbook::MAX_UNPACKED_BYTES]
-                .map(|bytes| user.format_size(bytes as u64));
+            let [size, unpacked] =
+                [MAX_FILE_BYTES, MAX_UNPACKED_BYTES].map(|bytes| user.format_size(bytes as u64));
             user.texts.format("mailing-workbook-too-large", &[("size", &size), ("unpacked", &unpacked)])
         }
         Refusal::SeveralSheets(names) => user.translate_with(
@@ -81,7 +81,7 @@ pub(in crate::frontends::portal) async fn receive(
         on_chunk();
         bytes.extend_from_slice(&chunk);
         match workbook::is_zip(&bytes) {
-            true if bytes.len() > workbook::MAX_FILE_BYTES => return Ok(Some(describe(Refusal::TooLarge))),
+            true if bytes.len() > MAX_FILE_BYTES => return Ok(Some(describe(Refusal::TooLarge))),
             // UTF-16 needs twice the bytes.
             false if bytes.len() > 2 * MAX_TEXT_BYTES => return Ok(Some(too_large())),
             _ => {}

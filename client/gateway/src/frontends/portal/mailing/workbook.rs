@@ -14,7 +14,6 @@
 use std::collections::BTreeSet;
 use std::io::{Cursor, Read as _};
 use std::iter::repeat_n;
-use std::ops::Range;
 
 use calamine::{Data, DataRef, Ods, Reader, SheetType, SheetVisible, Xlsx};
 use fairpost_common::text::sanitized_line;
@@ -23,31 +22,12 @@ use zip::ZipArchive;
 use super::number_format;
 use super::ods_scan::{OdsAppearance, OdsAppearances, scan_ods};
 use super::table::UNREAD_CELL;
+use super::visibility::Visibility;
+use super::workbook_limits::{Budget, MAX_CELLS, MAX_SHEETS, MAX_UNPACKED_BYTES, Refusal};
 use super::xlsx_visibility::Package;
 
-pub(super) const MAX_FILE_BYTES: usize = 5_000_000;
-pub(super) const MAX_UNPACKED_BYTES: usize = 25_000_000;
-/// Of all sheets together, with the empty cells among the filled ones.
-pub(super) const MAX_CELLS: usize = 2_000_000;
-const MAX_SHEETS: usize = 100;
 /// Spreadsheets round numbers to 15 digits.
 const MAX_EXACT_NUMBER: f64 = 1e15;
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
-    Unreadable,
-    /// Binary, or UTF-16 without a byte order mark.
-    NoText,
-    TooLarge,
-    /// The names of the sheets that have addresses.
-    SeveralSheets(Vec<String>),
-}
-
-impl<E: std::error::Error> From<E> for Refusal {
-    fn from(_: E) -> Self {
-        Self::Unreadable
-    }
-}
 
 pub(super) fn is_zip(bytes: &[u8]) -> bool {
     bytes.starts_with(b"PK\x03\x04")
@@ -62,18 +42,6 @@ pub(super) struct VisibleCells {
     pub(super) hidden_columns: BTreeSet<usize>,
 }
 
-/// What a sheet hides. The ranges count from 0, and are in ascending order.
-#[derive(Default)]
-pub(super) struct Visibility {
-    pub(super) hidden_rows: Vec<Range<usize>>,
-    pub(super) hidden_columns: Vec<Range<usize>>,
-    pub(super) hides_zeros: bool,
-}
-
-fn contains(ranges: &[Range<usize>], index: usize) -> bool {
-    ranges.get(ranges.partition_point(|range| range.end <= index)).is_some_and(|range| range.contains(&index))
-}
-
 /// The visible sheet that has addresses, or else the first that has anything.
 pub(super) fn read(bytes: &[u8]) -> Result<VisibleCells, Refusal> {
     let mut sheets = match check_archive(bytes)? {
@@ -86,16 +54,6 @@ pub(super) fn read(bytes: &[u8]) -> Result<VisibleCells, Refusal> {
         return Err(Refusal::SeveralSheets(sheets.into_iter().map(|sheet| sheet.name).collect()));
     }
     Ok(sheets.into_iter().next().map(|sheet| sheet.cells).unwrap_or_default())
-}
-
-/// What is left of a limit.
-pub(super) struct Budget(pub(super) usize);
-
-impl Budget {
-    pub(super) fn spend(&mut self, amount: usize) -> Result<(), Refusal> {
-        self.0 = self.0.checked_sub(amount).ok_or(Refusal::TooLarge)?;
-        Ok(())
-    }
 }
 
 /// Applies the limits. Returns `None` unless the archive is an OpenDocument file.
@@ -208,12 +166,12 @@ impl Sheet {
         }
         // Hidden addresses count too, or a filter without a match would make another sheet the list of recipients.
         self.has_addresses = self.has_addresses || super::table::address(&text).is_some();
-        if contains(&visibility.hidden_rows, position.0) {
+        if visibility.hides_row(position.0) {
             self.cells.hidden_row_count +=
                 usize::from(self.last_hidden_row.replace(position.0) != Some(position.0));
             return Ok(());
         }
-        if contains(&visibility.hidden_columns, position.1) {
+        if visibility.hides_column(position.1) {
             self.cells.hidden_columns.insert(position.1);
             return Ok(());
         }

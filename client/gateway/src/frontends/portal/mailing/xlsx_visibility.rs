@@ -6,7 +6,8 @@ use std::io::{Cursor, Read as _};
 use quick_xml::events::{BytesStart, Event};
 use zip::ZipArchive;
 
-use super::workbook::{Budget, MAX_UNPACKED_BYTES, Refusal, Visibility};
+use super::visibility::Visibility;
+use super::workbook_limits::{Budget, MAX_UNPACKED_BYTES, Refusal};
 
 pub(super) struct Package<'b> {
     archive: ZipArchive<Cursor<&'b [u8]>>,
