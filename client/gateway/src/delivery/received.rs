@@ -17,6 +17,7 @@ use crate::common::concurrently;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::records;
 use crate::model::custody::{MailFile, Reader};
+use crate::model::mail_status::Cause;
 use crate::model::{
     Exchange, ExchangeAction, Mail, MailForPickup, PickupLink, ReceivedMail, Stage, TimelineEventKind,
     random_id,
@@ -105,11 +106,7 @@ pub(crate) async fn enter_sent_mail(gateway: &Gateway, mail: &Mail) -> anyhow::R
     let may_be_known = match mail.stage {
         Stage::Sealed => false,
         Stage::Accepted | Stage::Refused => true,
-        Stage::Sent => {
-            let timeline = store.timeline_without_outages(&mail.exchange).await?;
-            timeline.iter().all(|entry| entry.step != TimelineEventKind::InvitationUnconfirmed)
-                || timeline.iter().any(|entry| entry.step.has_told_recipient())
-        }
+        Stage::Sent => store.mail_status(mail).await?.cause != Some(Cause::InvitationUnconfirmed),
         Stage::Expired | Stage::Withdrawn | Stage::Undeliverable => {
             let timeline = store.timeline_without_outages(&mail.exchange).await?;
             timeline.iter().any(|entry| entry.step == TimelineEventKind::Invited)

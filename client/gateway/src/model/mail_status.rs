@@ -32,7 +32,7 @@ pub(crate) enum State {
 /// Why a mail is in its state, if that is not the recipient's or the sender's own doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// The invitation has failed for good.
+    /// The invitation has failed permanently.
     Bounce(dsn::Cause),
     MailingStopped,
     MailingWithdrawn,
@@ -40,6 +40,8 @@ pub(crate) enum Cause {
     MailingRestored,
     /// Its mailing stayed stopped until the deadline.
     NeverInvited,
+    /// A restore has rebuilt it, and its recipient is not known to have got his link.
+    InvitationUnconfirmed,
     LinkDisabled,
     ProviderWithdrew,
     /// The cluster has lost what it needs for a verdict.
@@ -66,6 +68,7 @@ pub(crate) struct MailFacts {
     /// Whether its invitation was waiting in the backup that the database was restored from.
     pub(crate) is_restored: bool,
     pub(crate) is_invited: bool,
+    pub(crate) is_invitation_unconfirmed: bool,
     pub(crate) is_withdrawal_queued: bool,
     pub(crate) has_provider_withdrawal: bool,
     /// The mark that a failure or a report sets, and a user clears.
@@ -99,6 +102,7 @@ impl MailFacts {
             is_at_relay: false,
             is_restored: false,
             is_invited: mail.stage != Stage::Sealed,
+            is_invitation_unconfirmed: false,
             is_withdrawal_queued: false,
             has_provider_withdrawal: false,
             needs_attention: false,
@@ -132,6 +136,9 @@ impl MailFacts {
             State::Expired if self.hold.is_some() && !self.is_invited => Some(Cause::NeverInvited),
             _ if self.bounce.is_some() => self.bounce.map(Cause::Bounce),
             State::Sending | State::AwaitingAcceptance if self.is_link_disabled => Some(Cause::LinkDisabled),
+            State::AwaitingAcceptance | State::Expired if self.is_invitation_unconfirmed => {
+                Some(Cause::InvitationUnconfirmed)
+            }
             _ => None,
         }
     }
@@ -161,7 +168,8 @@ impl MailStatus {
     pub(crate) const fn is_on_its_way(self) -> bool {
         matches!(
             (self.state, self.cause),
-            (State::Sending | State::AwaitingAcceptance, None) | (_, Some(Cause::MailingRestored))
+            (State::Sending | State::AwaitingAcceptance, None | Some(Cause::InvitationUnconfirmed))
+                | (_, Some(Cause::MailingRestored))
         )
     }
 
@@ -242,6 +250,7 @@ impl Cause {
             Self::MailingWithdrawn => ("mailing_withdrawn", "mailing-unsent-withdrawn"),
             Self::MailingRestored => ("mailing_restored", "mailing-unsent-restored"),
             Self::NeverInvited => ("never_invited", "mailing-unsent-expired"),
+            Self::InvitationUnconfirmed => ("invitation_unconfirmed", "report-invitation-unconfirmed"),
             Self::LinkDisabled => ("link_disabled", "report-link-disabled"),
             Self::ProviderWithdrew => ("provider_withdrew", "report-provider-withdrew"),
             Self::Undecidable => ("undecidable", "report-undecidable"),

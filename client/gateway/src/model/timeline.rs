@@ -208,11 +208,6 @@ impl TimelineEventKind {
         matches!(self, Self::ChoseToAccept | Self::ChoseToDecline)
     }
 
-    /// Whether the recipient has been sent his link, or has used it.
-    pub(crate) const fn has_told_recipient(self) -> bool {
-        matches!(self, Self::Invited | Self::LinkSent | Self::Reminded | Self::CodeSent)
-    }
-
     /// The id of its label.
     pub(crate) fn text_id(self) -> String {
         format!("timeline-{}", self.name().replace('_', "-"))

@@ -53,6 +53,8 @@ pub(super) fn status_columns() -> String {
         "mails.stage, mails.bounce, mails.undecidable, mails.link_disabled, mails.restored, mails.attention, \
          r.brake, r.offered, r.handled, ({}) AS withdrawal, ({count_steps} = 'invited') AS invitations, \
          ({count_steps} = '{REPLACED_STEP}') AS replacements, \
+         CASE WHEN mails.restored = 1 AND ({count_steps} IN ('invited', 'link_sent', 'reminded', 'code_sent')) = 0 \
+         THEN ({count_steps} = 'invitation_unconfirmed') END AS unconfirmed_invitations, \
          ({count_steps} = '{}' AND timeline.detail = '{SUPPORT_ACTOR}') AS provider_withdrawals",
         withdrawals::queued_withdrawal_sql(),
         StaffAction::Withdraw.step()
@@ -72,6 +74,7 @@ pub(super) fn read_status(row: &AnyRow) -> Result<MailStatus> {
         is_at_relay: number("offered")?.is_some_and(mailings::is_at_relay),
         is_restored: is_set("restored")?,
         is_invited: is_set("invitations")?,
+        is_invitation_unconfirmed: is_set("unconfirmed_invitations")?,
         is_withdrawal_queued: number("withdrawal")?.is_some(),
         has_provider_withdrawal: is_set("provider_withdrawals")?,
         needs_attention: is_set("attention")?,

@@ -13,6 +13,7 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup::run_cleanup;
 use crate::delivery::queue::{perform, requests};
 use crate::model::custody::MailFile;
+use crate::model::mail_status::Cause;
 use crate::model::{ExchangeAction, Mail, MailAction, Stage};
 use crate::testing::{address, postgres, stored_file, submit};
 
@@ -151,9 +152,13 @@ async fn an_unconfirmed_invitation_is_reported_and_not_sent() {
     let steps = queue.timeline(&mail).await;
     assert!(steps.contains(&"invitation_unconfirmed") && !steps.contains(&"invited"), "{steps:?}");
 
+    let cause = async |queue: &QueueGateway| queue.gateway.store.mail_status(&mail).await.unwrap().cause;
+    assert_eq!(cause(&queue).await, Some(Cause::InvitationUnconfirmed));
+
     // The notice's advice works.
     requests::remind(&queue.gateway.store, &queue.reload(&mail).await, fairpost::now()).await.unwrap();
     queue.run_due().await;
+    assert_eq!(cause(&queue).await, None);
     let link = queue.delivery(&mail).await.link;
     assert!(queue.mails_for("ben@").pop().unwrap().text.contains(link.expose_secret()));
     queue.run_now(MailAction::Withdraw.on(&mail.id)).await;
