@@ -114,7 +114,7 @@ impl AfterRestore {
             print("No gateway has run with this database.\n")?;
         }
         print(&render_aftermath(&aftermath))?;
-        Ok(if aftermath.recovery.failed_acts.is_empty() { Exit::Done } else { Exit::Degraded })
+        Ok(if aftermath.recovery.is_complete() { Exit::Done } else { Exit::Degraded })
     }
 }
 
@@ -146,7 +146,7 @@ fn print_report(
 ) -> anyhow::Result<Exit> {
     let is_whole = copied.missing_files.is_empty()
         && copied.unchecked_files == 0
-        && aftermath.as_ref().is_none_or(|aftermath| aftermath.recovery.failed_acts.is_empty());
+        && aftermath.as_ref().is_none_or(|aftermath| aftermath.recovery.is_complete());
     output_format.print(&Report { version: JSON_VERSION, copied, aftermath }, |report| {
         render_summary(verb, &report.copied)
             + &report.aftermath.as_ref().map(render_aftermath).unwrap_or_default()
@@ -177,7 +177,8 @@ fn render_summary(verb: &str, summary: &BackupSummary) -> String {
 }
 
 fn render_aftermath(aftermath: &Aftermath) -> String {
-    let Recovery { rebuilt_mails, repeated_acts, failed_acts, stale_credentials } = &aftermath.recovery;
+    let Recovery { rebuilt_mails, repeated_acts, failed_acts, damaged_identities, stale_credentials } =
+        &aftermath.recovery;
     let mut lines = Vec::new();
     if let Some(period) = &aftermath.lost_period {
         lines.push(format!("The records from {} until {} are lost.", period.began, period.ended));
@@ -188,6 +189,9 @@ fn render_aftermath(aftermath: &Aftermath) -> String {
         ));
     }
     lines.extend(failed_acts.iter().map(|act| format!("Repeat by hand: {}", printable(act))));
+    lines.extend(damaged_identities.iter().map(|name| {
+        format!("damaged: {name} has a customer's new keys, without which that customer's mails can't be opened or followed")
+    }));
     let runbook = "docs/gateway/restore.md#if-the-files-are-lost";
     match aftermath {
         Aftermath { lost_period: None, .. } => {}
@@ -199,10 +203,11 @@ fn render_aftermath(aftermath: &Aftermath) -> String {
             "The backup is from before 0.10.0. Repeat the erasures and revocations between it and the upgrade, and tell \
              all customers: see {runbook}"
         )),
-        _ if stale_credentials.is_empty() && aftermath.lost_mails.is_empty() => {
-            lines.push("You need not tell anybody.".to_owned());
-        }
-        _ => {}
+        Aftermath { files_used_at, .. } => lines.push(format!(
+            "A gateway last used these files at {}. If it worked after that, the later mails are lost and the later acts \
+             undone: see {runbook}. Otherwise tell only those who are named below.",
+            files_used_at.as_deref().unwrap_or("an unknown time")
+        )),
     }
     for StaleCredential { owner, id } in stale_credentials {
         lines.push(format!("Tell {owner}: {id} is gone or has its earlier secret, so they need a new one."));

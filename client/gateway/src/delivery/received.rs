@@ -55,7 +55,7 @@ pub(crate) async fn store_inbound(
             None => false,
         };
         enter(gateway, &ReceivedMail::of_pickup(&delivery, is_guarded)).await?;
-        Box::pin(records::save(gateway, exchange)).await?;
+        Box::pin(records::update(gateway, exchange)).await?;
     }
     Ok(Some(delivery.link))
 }
@@ -77,6 +77,7 @@ pub(crate) async fn note_inbound(
     let mail = ReceivedMail::of_pickup(&describe_inbound(gateway, cluster, sealed), true);
     if gateway.store.mail_by_exchange(&mail.exchange).await?.is_none() {
         enter(gateway, &mail).await?;
+        Box::pin(records::update(gateway, &mail.exchange)).await?;
     }
     Ok(())
 }

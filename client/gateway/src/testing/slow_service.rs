@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Bytes;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -72,7 +72,15 @@ impl SlowService {
 
     /// Serves a key directory without cards, or a bucket without files. Returns its URL.
     pub(crate) async fn serve_not_found(&self) -> String {
-        self.serve(StatusCode::NOT_FOUND).await
+        let service = self.clone();
+        serve_http(Router::new().fallback(move |uri: Uri| async move {
+            if uri.query().is_some_and(|query| query.contains("list-type")) {
+                return (StatusCode::OK, "<IsTruncated>false</IsTruncated>");
+            }
+            service.call().await;
+            (StatusCode::NOT_FOUND, "")
+        }))
+        .await
     }
 
     /// Answers every request with this status. Returns its URL.

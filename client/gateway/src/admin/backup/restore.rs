@@ -44,6 +44,8 @@ pub struct Aftermath {
     #[serde(skip)]
     pub lost_period: Option<Outage>,
     pub has_surviving_files: bool,
+    /// When a gateway has last used them. Only the operator knows whether it has worked after that.
+    pub files_used_at: Option<String>,
     /// Whether the backup is from a release that kept no records, so that acts before the upgrade are not repeated.
     pub is_older_than_records: bool,
     #[serde(flatten)]
@@ -166,7 +168,8 @@ async fn recover(
     let recovery = Box::pin(store.recover(since)).await.context("cannot apply the surviving files")?;
     let mut lost_mails = Box::pin(store.orphans()).await?;
     lost_mails.retain(|orphan| orphan.created.is_none_or(|created| created >= since));
-    Ok(Aftermath { has_surviving_files: true, recovery, lost_mails, ..Aftermath::default() })
+    let files_used_at = files.last_used_at().await?.map(|at| at.to_string());
+    Ok(Aftermath { has_surviving_files: true, files_used_at, recovery, lost_mails, ..Aftermath::default() })
 }
 
 /// The database's time, which ends the lost period. Fails if a cluster contradicts it, but needs none: a restore must

@@ -334,7 +334,7 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
                 Box::pin(gateway.webhooks.deliver_received_event(exchange, *topic, now)).await
             }
             ExchangeAction::Record => {
-                Box::pin(records::save(gateway, exchange)).await.map(|()| TaskOutcome::Done)
+                Box::pin(records::update(gateway, exchange)).await.map(|()| TaskOutcome::Done)
             }
             ExchangeAction::Erase => {
                 Box::pin(erasure::complete(gateway, exchange)).await.map(|()| TaskOutcome::Done)

@@ -273,7 +273,7 @@ async fn lease_or_replay(
     if !request_digest.matches(&stored.digest) {
         let outcome = match stored.response {
             Some(_) => "succeeded",
-            None if stored.is_cleared() => "succeeded, and whose sender has been removed since",
+            None if stored.is_cleared() => "succeeded, and whose mail has been erased since",
             None => "has not finished, and may have sent mail: repeat it unchanged to find out",
         };
         let detail = format!(

@@ -32,6 +32,7 @@ fn examples() -> Vec<(Task, &'static str, &'static str, &'static str)> {
             "21",
             "call",
         ),
+        (E::Record.on(exchange), "record:9e", "21", "record"),
         (E::Erase.on(exchange), "erase:9e", "24", "erase"),
         (G::SendRow { start: 1_772, number: 4 }.on(mailing), "row:m7:1772:4", "23", "mailing"),
         (G::Summarize { watcher: 3 }.on(mailing), "summary:m7:3", "23", "notify"),
@@ -82,7 +83,7 @@ fn the_table_says_which_tasks_send_mail_and_which_to_the_sender() {
     assert_eq!(kinds(TaskKind::is_for_sender), "Notify NotifyPosted NotifyCertificate NotifyCopy Report");
     assert_eq!(
         kinds(|kind| !kind.sends_mail()),
-        "Post Follow Withdraw Reissue Call CallReport Receive CallReceived Erase SendRow"
+        "Post Follow Withdraw Reissue Call CallReport Receive CallReceived Record Erase SendRow"
     );
 }
 

@@ -2,8 +2,9 @@
 
 use fairpost::{Span, Timestamp};
 use fairpost_common::text::sanitized_line;
-use sqlx::Row as _;
+use futures::future::BoxFuture;
 use sqlx::any::AnyRow;
+use sqlx::{AnyConnection, Row as _};
 
 use super::database::Query;
 use super::{Result, Store, millis, read_count, tasks, time};
@@ -24,6 +25,10 @@ const INSERT_ENTRY: &str = "INSERT INTO timeline (exchange, step, happened, deta
                             SELECT exchange, $2, $3, $4 FROM mails WHERE id = $1 ON CONFLICT DO NOTHING";
 const INSERT_EVENT: &str = "INSERT INTO api_events (mail, stage, sender, domain, created) \
                             SELECT id, $2, lower(sender), domain, $3 FROM mails WHERE id = $1";
+
+/// Stores a report, and returns whether it is new.
+pub(super) type ReportInsertion =
+    Box<dyn for<'c> FnOnce(&'c mut AnyConnection) -> BoxFuture<'c, Result<bool>> + Send>;
 
 /// A report to be stored.
 pub(crate) struct NewReport<'r> {
@@ -106,6 +111,18 @@ impl Store {
         new_report: NewReport<'_>,
         statements: Vec<Query<'static>>,
     ) -> Result<bool> {
+        let is_new = self.database.transact(self.report_insertion(mail, new_report, statements)?).await?;
+        self.wake_task_runner();
+        Ok(is_new)
+    }
+
+    /// What `store_report_with` does, for another transaction.
+    pub(super) fn report_insertion(
+        &self,
+        mail: &MailId,
+        new_report: NewReport<'_>,
+        statements: Vec<Query<'static>>,
+    ) -> Result<ReportInsertion> {
         let NewReport { report, dedup_key, original_message, at, follow_up, skips_notification } = new_report;
         // Outages get no timeline entry, since the timeline reads them from their own table. They are exempt from the
         // limit on reports, since no outsider can cause them.
@@ -116,7 +133,7 @@ impl Store {
         let content = self.encrypt_json(&report)?;
         let original_message =
             original_message.map(|original_message| self.encrypt(original_message)).transpose()?;
-        let change = self.database.transact(move |connection| {
+        Ok(Box::new(move |connection| {
             Box::pin(async move {
                 let query = |text: &'static str| sqlx::query(text).bind(mail.clone());
                 let now = fairpost::now();
@@ -151,6 +168,10 @@ impl Store {
                                 WHERE id = $1 AND stage NOT IN ('accepted', 'withdrawn')";
                     query(flag).execute(&mut *connection).await?;
                 }
+                // Every invitation gets a report of its acceptance, which a restore can do without.
+                if !is_outage && !matches!(report, DeliveryReport::Accepted { .. }) {
+                    tasks::schedule_record_of_mail(connection, &mail).await?;
+                }
                 let mut new_tasks = Vec::new();
                 if tasks::has_webhook(connection, &mail).await? {
                     new_tasks.push(MailAction::CallReport { report: id.clone() }.on(&mail));
@@ -163,10 +184,7 @@ impl Store {
                 }
                 Ok(true)
             })
-        });
-        let is_new = change.await?;
-        self.wake_task_runner();
-        Ok(is_new)
+        }))
     }
 
     /// The event as the API and the webhooks show it; `None` if its report has been removed.

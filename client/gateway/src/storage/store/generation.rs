@@ -145,6 +145,24 @@ impl Files {
         Ok(!Box::pin(self.list_where(MailFile::Sealed.directory(), markers)).await?.is_empty())
     }
 
+    /// When a gateway has last probed these files.
+    pub(crate) async fn last_used_at(&self) -> anyhow::Result<Option<Timestamp>> {
+        let periods = |names: Vec<String>| {
+            ok(names
+                .iter()
+                .filter_map(|name| name.strip_prefix("store-probe-")?.parse::<i64>().ok())
+                .collect())
+        };
+        let Some(period) =
+            Box::pin(self.list_where(MailFile::Sealed.directory(), periods)).await?.into_iter().max()
+        else {
+            return Ok(None);
+        };
+        // A copy of the file can have a later time than its name allows.
+        let period_end = time(period.saturating_add(1).saturating_mul(600_000));
+        Ok(Some(self.written_at(&format!("{WRITE_PROBE}-{period}")).await?.min(period_end)))
+    }
+
     /// Whether a gateway has probed these files in the ten minutes before `now`. It may also say so a little longer.
     pub(crate) async fn has_recent_probe(&self, now: Timestamp) -> anyhow::Result<bool> {
         let previous_period = time(super::millis(now) - 600_000);

@@ -10,7 +10,7 @@ use super::columns::MAIL_COLUMNS;
 use super::{BATCH_SIZE, Result, Store, millis, placeholders, time};
 use crate::model::{Mail, MailId, MailObject};
 
-const REQUEST_RETENTION: Span = Span::from_seconds(86_400);
+pub(super) const REQUEST_RETENTION: Span = Span::from_seconds(86_400);
 /// A request's mails may have been dated by another gateway's clock.
 const MAX_CLOCK_SKEW_MILLIS: i64 = 3_600_000;
 

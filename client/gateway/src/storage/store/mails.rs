@@ -180,6 +180,7 @@ impl Store {
                 )
                 .await?;
                 tasks::insert(connection, &[MailAction::Withdraw.on(&id)], fairpost::now()).await?;
+                tasks::schedule_record(connection, &row.try_get("exchange")?).await?;
                 Ok(true)
             })
         });

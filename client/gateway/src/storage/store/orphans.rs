@@ -17,6 +17,7 @@ use tokio::task::spawn_blocking;
 use super::Store;
 use super::mail_files::MailFiles;
 use super::purge::Occasion;
+use super::records::identify_by_record;
 use crate::common::concurrently;
 use crate::model::custody::{Custody, MailFile, Reader, Term};
 use crate::model::{AddressOrDomain, Exchange, Mail};
@@ -252,7 +253,9 @@ fn identify(orphan: Orphan, kind: MailFile, mut file: SpooledBuffer) -> Option<O
         MailFile::Certificate | MailFile::Evidence => {
             terms_of_proof(&delivery_certificate::read(file).ok()??.proof)?
         }
-        MailFile::Record => return None,
+        MailFile::Record => {
+            return file.read_to_end(&mut bytes).ok().and_then(|_| identify_by_record(orphan, &bytes));
+        }
         MailFile::Opening => {
             file.take(MAX_HEADER_BYTES).read_to_end(&mut bytes).ok()?;
             let letter =

@@ -10,7 +10,7 @@ use super::database::Query;
 use super::{Store, mail_sizes, mailings, millis, references};
 use crate::common::concurrently;
 use crate::model::custody::{Custody, Item, MailFile, MailRows, Periods};
-use crate::model::{EventTopic, Exchange, Mail, MailOptions, ReceivedTopic, Stage};
+use crate::model::{EventTopic, Exchange, ExchangeAction, Mail, MailOptions, ReceivedTopic, Stage};
 use crate::storage::certificates;
 
 /// The rows whose end changes a mail's record. The others end with one of them.
@@ -98,8 +98,13 @@ impl Store {
             statements.extend(deletions(rows, exchange, &custody, mail.as_ref()));
         }
         self.execute_queries(statements).await?;
-        if rewrites_record {
-            Box::pin(self.save_record(exchange)).await?;
+        if rewrites_record && Box::pin(self.save_record(exchange)).await.is_err() {
+            self.add_task_at(ExchangeAction::Record.on(exchange), fairpost::now()).await?;
+        }
+        if let (Occasion::Erasure { .. }, Some(place)) =
+            (occasion, mail.and_then(|mail| mail.options.mailing))
+        {
+            self.save_mailing_record(&place.mailing).await;
         }
         let loses = |is_archived: Option<bool>, content, record| {
             usize::from(
@@ -244,7 +249,10 @@ fn deletions(
                 "DELETE FROM erasures WHERE exchange = $1",
             ],
             exchange,
-        ),
+        )
+        .into_iter()
+        .chain([keyed("DELETE FROM tasks WHERE name = $1", ExchangeAction::Record.on(exchange).name())])
+        .collect(),
         // No index leads from a mail to its copies, so an erasure and a removal each search for them once.
         (MailRows::Copies, _) => Vec::new(),
         (MailRows::Link | MailRows::ReceivedLetter | MailRows::ReceivedEntry, _)

@@ -194,6 +194,10 @@ impl Store {
         let retained_options = MailOptions {
             attachments,
             letter_sha256: mail.options.letter_sha256,
+            // While its request can be repeated, a restore must find that the key is used.
+            idempotency_key: mail.options.idempotency_key.clone().filter(|_| {
+                fairpost::now() < mail.created.plus(super::idempotent_requests::REQUEST_RETENTION)
+            }),
             reference: mail.options.reference.clone().filter(|_| keeps_reference),
             sent_by: reference::sent_by(mail).filter(|_| keeps_reference).map(str::to_owned),
             recipient_name: if keeps_reference { mail.options.recipient_name.clone() } else { String::new() },

@@ -44,6 +44,11 @@ impl Store {
     /// When the database can't be written. The task then runs again once its lease expires.
     pub(crate) async fn complete(&self, task: &Task, outcome: &TaskOutcome) -> sqlx::Result<()> {
         let notices = match outcome {
+            // A record that was scheduled again while it was being written has no tries, and is written once more.
+            TaskOutcome::Done if task.kind() == TaskKind::Record => {
+                let delete = sqlx::query("DELETE FROM tasks WHERE name = $1 AND tries > 0").bind(task.name());
+                return self.database.commit_statement(delete).await;
+            }
             TaskOutcome::Done => {
                 return self.database.commit_statement(delete(task)).await.map(|()| self.wake_task_runner());
             }
@@ -324,6 +329,15 @@ pub(super) async fn schedule_record(connection: &mut AnyConnection, exchange: &E
     );
     let upsert = sqlx::query(AssertSqlSafe(upsert)).bind(ExchangeAction::Record.on(exchange).name());
     upsert.bind(millis(fairpost::now())).execute(connection).await.map(drop)
+}
+
+pub(super) async fn schedule_record_of_mail(
+    connection: &mut AnyConnection,
+    mail: &MailId,
+) -> sqlx::Result<()> {
+    let select = sqlx::query_scalar("SELECT exchange FROM mails WHERE id = $1").bind(mail);
+    let Some(exchange) = select.fetch_optional(&mut *connection).await? else { return Ok(()) };
+    schedule_record(connection, &exchange).await
 }
 
 pub(super) async fn remove(connection: &mut AnyConnection, task: &Task) -> sqlx::Result<()> {

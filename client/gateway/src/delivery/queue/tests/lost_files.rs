@@ -102,7 +102,7 @@ async fn files_without_rows_are_kept_and_attributed() {
     };
     assert!(orphans_of(&mail.recipient).await.is_empty());
     // Each kind of file is enough to identify the sender.
-    for remaining in (1..=5).rev() {
+    for remaining in (1..=6).rev() {
         let files = orphans_of(&mail.sender).await.remove(0).files;
         assert_eq!(files.len(), remaining);
         store.files().remove(&files[0]).await.unwrap();

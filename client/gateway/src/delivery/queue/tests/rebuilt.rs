@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use fairpost::{Proof, Verdict, verify};
+use fairpost_mime::dsn;
 
 use super::answers::PICKUP;
 use super::evidence::contents;
@@ -11,10 +12,10 @@ use crate::admin::backup::{self, Aftermath, Survivors};
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup::run_cleanup;
-use crate::delivery::queue::{perform, requests};
+use crate::delivery::queue::{deliver, perform, requests};
 use crate::model::custody::MailFile;
 use crate::model::mail_status::Cause;
-use crate::model::{ExchangeAction, Mail, MailAction, Stage};
+use crate::model::{Attempt, ExchangeAction, Mail, MailAction, Stage};
 use crate::testing::{address, postgres, stored_file, submit};
 
 pub(super) const LETTER: &str = "The rent rises.";
@@ -271,4 +272,38 @@ async fn a_restore_after_a_theft_takes_no_files() {
     let gateway = Gateway::open_existing(clean.clone()).await.unwrap();
     Box::pin(run_cleanup(&gateway)).await.unwrap();
     assert!(gateway.store.mail(&planted.id).await.unwrap().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_invitation_is_still_retried() {
+    let (mut queue, _) = QueueGateway::with_sent_mail("", "").await;
+    let (mail, _) = queue
+        .rebuild_after(async |queue| {
+            let mail = queue.send_from(NEW_SENDER, "").await;
+            let (sent, reason) = (queue.reload(&mail).await, "554 listed".to_owned());
+            deliver::handle_bounce(&queue.gateway, &sent, Attempt::default(), dsn::Cause::Provider, reason)
+                .await
+                .unwrap();
+            queue.run_due().await;
+            mail
+        })
+        .await;
+    queue.run_due().await;
+    assert_eq!(queue.mails_for("ben@").len(), 1);
+    assert!(queue.timeline(&mail).await.contains(&"provider_refused"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_identity_is_reported() {
+    let (mut queue, _) = QueueGateway::with_sent_mail("", "").await;
+    let (_, aftermath) = queue
+        .rebuild_after(async |queue| {
+            let directory = queue.gateway.config.data.join("files/identities");
+            std::fs::remove_dir_all(&directory).unwrap();
+            queue.send_from(NEW_SENDER, "").await;
+            std::fs::write(std::fs::read_dir(directory).unwrap().next().unwrap().unwrap().path(), "")
+                .unwrap();
+        })
+        .await;
+    assert!(aftermath.recovery.damaged_identities.len() == 1 && !aftermath.recovery.is_complete());
 }

@@ -9,7 +9,9 @@ use super::firms::Firms;
 use super::idempotency::{new_mail, send};
 use crate::admin::backup::{self, Aftermath};
 use crate::config::Config;
+use crate::delivery::erasure;
 use crate::delivery::gateway::Gateway;
+use crate::model::MailId;
 use crate::storage::store::records::StaleCredential;
 
 impl Firms {
@@ -85,5 +87,23 @@ async fn removed_webhooks_stay_removed_and_new_ones_are_named() {
     assert_eq!(
         aftermath.recovery.stale_credentials,
         [StaleCredential { owner: "example.org".to_owned(), id }]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_does_not_send_an_erased_letter() {
+    let mut firms = Firms::new().await;
+    firms
+        .rebuild_after(async |firms| {
+            let id = send(&firms.api, "a", &new_mail()).await.text("id");
+            firms.api.post(&format!("/v1/mails/{id}/withdraw"), &json!({})).await;
+            firms.run_tasks().await;
+            let mail = firms.api.gateway.store.expect_mail(&MailId::new(id)).await;
+            Box::pin(erasure::erase(&firms.api.gateway, &mail.exchange)).await.unwrap();
+        })
+        .await;
+    assert_eq!(
+        send(&firms.api, "a", &new_mail()).await.problem(),
+        (422, "idempotency_key_reused".to_owned())
     );
 }

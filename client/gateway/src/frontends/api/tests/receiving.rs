@@ -422,6 +422,8 @@ async fn a_restore_hides_no_mail_from_a_program() {
                       DELETE FROM tasks WHERE name LIKE 'accepted:%'; UPDATE tasks SET due = due + 3600000";
     gateway.store.execute_sql(&format!("{}{}{statements}", lose("deliveries"), lose("received_mails"))).await;
     gateway.store.files().remove(&MailFile::Sealed.name(&without_file)).await.unwrap();
+    // Mails that an earlier release has stored have no record.
+    std::fs::remove_dir_all(gateway.config.data.join("files/records")).unwrap();
     Box::pin(backup::after_restore(&gateway.config, None)).await.unwrap();
     Box::pin(run_cleanup(gateway)).await.unwrap();
     firms.run_tasks().await;

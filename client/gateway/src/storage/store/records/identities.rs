@@ -77,16 +77,20 @@ impl Store {
     }
 
     /// Adds the identities that were created at or after `since`. An address's newest one becomes its current one.
-    pub(super) async fn apply_identity_records(&self, since: Timestamp) -> anyhow::Result<()> {
+    /// Returns the names of the damaged files.
+    pub(super) async fn apply_identity_records(&self, since: Timestamp) -> anyhow::Result<Vec<String>> {
+        let mut damaged_files = Vec::new();
         for (_, name) in self.identity_files(|_, created| created >= since).await? {
             if let Some(IdentityRecord { address, created, ends, identity }) = self.read_json(&name).await? {
                 let (address, created) = (Address::parse(&address)?, time(created));
                 let identity = hex::decode(identity)?;
                 let customer = Customer { address, created, renewed: created, ends: time(ends), identity };
                 Box::pin(self.add_recorded_identity(customer)).await?;
+            } else {
+                damaged_files.push(name);
             }
         }
-        Ok(())
+        Ok(damaged_files)
     }
 
     async fn add_recorded_identity(&self, customer: Customer) -> anyhow::Result<()> {

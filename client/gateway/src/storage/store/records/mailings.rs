@@ -1,5 +1,6 @@
 //! The record of a mailing that has unsent rows. It counts as one of the mailing's files, and so is deleted with them.
 
+use anyhow::ensure;
 use serde::{Deserialize, Serialize};
 
 use super::rows::{RecordedRow, Table};
@@ -33,9 +34,11 @@ pub(super) fn unwatched(mailing: &RecordedRow) -> RecordedRow {
 }
 
 impl Store {
-    /// Records a mailing that has just been started. Without the record, a restore rebuilds only its sent rows.
+    /// Records a mailing that has been started, or has lost a row. Without the record, a restore rebuilds only its sent rows.
     pub(in crate::storage::store) async fn save_mailing_record(&self, id: &MailingId) {
-        if let Err(error) = Box::pin(self.try_save_mailing_record(id)).await {
+        if !self.files.is_frozen()
+            && let Err(error) = Box::pin(self.try_save_mailing_record(id)).await
+        {
             tracing::warn!(
                 mailing = id.as_str(),
                 "a restore would lose the mailing's unsent rows: {error:#}"
@@ -47,7 +50,7 @@ impl Store {
     async fn try_save_mailing_record(&self, id: &MailingId) -> anyhow::Result<()> {
         let (database, key, name) = (&self.database, id.as_str(), draft_file_name(id.as_str()));
         let attach = "INSERT INTO portal_files (id, draft, address, domain, created, size, name) \
-                      SELECT id, id, lower(author), domain, $2, 0, $3 FROM mailings WHERE id = $1";
+                      SELECT id, id, lower(author), domain, $2, 0, $3 FROM mailings WHERE id = $1 ON CONFLICT DO NOTHING";
         database
             .execute(keyed(attach, id).bind(millis(fairpost::now())).bind(self.encrypt_json(&"")?))
             .await?;
@@ -67,7 +70,12 @@ impl Store {
 
     /// Adds a mailing whose rows all wait for its author. The records of its mails then claim theirs.
     pub(super) async fn apply_mailing_record(&self, id: &MailingId) -> anyhow::Result<()> {
-        let Some(record) = self.read_json::<MailingRecord>(&draft_file_name(id.as_str())).await? else {
+        let name = draft_file_name(id.as_str());
+        let Some(record) = self.read_json::<MailingRecord>(&name).await? else {
+            ensure!(
+                !self.files.exists(&name).await?,
+                "{name} is damaged, so the mailing lacks its unsent rows"
+            );
             return Ok(());
         };
         let mut transaction = self.database.begin().await?;

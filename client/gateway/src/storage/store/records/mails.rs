@@ -9,8 +9,9 @@ use super::mailings::{MAILING_ROWS, MAILINGS};
 use super::rows::{RecordedRow, Table};
 use crate::model::custody::MailFile;
 use crate::model::{Exchange, MailOptions, TaskKind};
+use crate::storage::store::orphans::Orphan;
 use crate::storage::store::staff_actions::SUPPORT_ACTOR;
-use crate::storage::store::{Result, Store, millis, placeholders};
+use crate::storage::store::{Result, Store, millis, placeholders, time};
 
 pub(super) const MAILS: Table = Table {
     name: "mails",
@@ -60,7 +61,7 @@ static SELECT_SQL: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// An exchange's rows at one time.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct MailRecord {
     /// In milliseconds.
     pub(super) time: i64,
@@ -80,23 +81,50 @@ pub(super) struct MailRecord {
     pub(super) awaits_posting: bool,
 }
 
+/// Adds the parties and the times that a record has to the files without a row.
+pub(in crate::storage::store) fn identify_by_record(orphan: Orphan, bytes: &[u8]) -> Option<Orphan> {
+    let record: MailRecord = serde_json::from_slice(bytes).ok()?;
+    let row = record.mail.or(record.delivery).or(record.register_entry)?;
+    let [from, to] = ["sender", "recipient"].map(|column| row.text(column).ok().map(str::to_owned));
+    let [created, expires] = ["created", "expires"].map(|column| row.number(column).map(time));
+    Some(Orphan { from, to, created, expires, ..orphan })
+}
+
 impl Store {
-    /// Replaces the record of this exchange by its present rows. Nothing is written if it has none.
+    /// Replaces the record of this exchange by its present rows, or deletes it if there are none.
     pub(crate) async fn save_record(&self, exchange: &Exchange) -> anyhow::Result<()> {
-        let record = Box::pin(self.read_rows(exchange)).await?;
-        if record.mail.is_none() && record.delivery.is_none() && record.register_entry.is_none() {
-            return Ok(());
+        self.write_record(exchange, &Box::pin(self.read_rows(exchange)).await?).await
+    }
+
+    /// Like `save_record`, and then checks that the rows have not changed. Otherwise a slow write could undo a later
+    /// one, or a deletion.
+    pub(crate) async fn update_record(&self, exchange: &Exchange) -> anyhow::Result<()> {
+        let mut record = Box::pin(self.read_rows(exchange)).await?;
+        loop {
+            self.write_record(exchange, &record).await?;
+            let current = Box::pin(self.read_rows(exchange)).await?;
+            if current == (MailRecord { time: current.time, ..record }) {
+                return Ok(());
+            }
+            record = current;
         }
-        self.put_json(&MailFile::Record.name(exchange), &record).await
+    }
+
+    async fn write_record(&self, exchange: &Exchange, record: &MailRecord) -> anyhow::Result<()> {
+        let name = MailFile::Record.name(exchange);
+        match (&record.mail, &record.delivery, &record.register_entry) {
+            (None, None, None) => self.files.remove(&name).await,
+            _ => self.put_json(&name, record).await,
+        }
     }
 
     async fn read_rows(&self, exchange: &Exchange) -> Result<MailRecord> {
-        let (database, time) = (&self.database, millis(fairpost::now()));
+        let (database, now) = (&self.database, millis(fairpost::now()));
         let row = database.fetch_optional(sqlx::query(SELECT_SQL.as_str()).bind(exchange)).await?;
         let (row, next) = (row.ok_or(sqlx::Error::RowNotFound)?, &mut 0);
         let count = |column| row.try_get::<i64, _>(column);
         let mut record = MailRecord {
-            time,
+            time: now,
             mail: MAILS.read(&row, next)?,
             delivery: DELIVERIES.read(&row, next)?,
             register_entry: RECEIVED_MAILS.read(&row, next)?,
@@ -113,18 +141,20 @@ impl Store {
         };
         if count("timeline_entries")? > 0 {
             // A user's name stays out, since erasing her would not reach it here.
-            let condition =
-                format!("exchange = $1 AND (substr(step, 1, 6) <> 'staff_' OR detail = '{SUPPORT_ACTOR}')");
+            let condition = format!(
+                "exchange = $1 AND (substr(step, 1, 6) <> 'staff_' OR detail = '{SUPPORT_ACTOR}') ORDER BY happened, step"
+            );
             record.timeline = TIMELINE.select(database, &condition, exchange.as_str()).await?;
         }
         let Some(mail) = &record.mail else { return Ok(record) };
         if count("report_count")? > 0 {
-            record.reports = REPORTS.select(database, "mail = $1", mail.text("id")?).await?;
+            record.reports = REPORTS.select(database, "mail = $1 ORDER BY id", mail.text("id")?).await?;
         }
         let options =
             mail.bytes("options").and_then(|options| self.decrypt_json::<MailOptions>(&options).ok());
         if let Some(key) = options.and_then(|options| options.idempotency_key) {
-            record.request = API_REQUESTS.select(database, "name = $1", &key).await?.pop();
+            let request = API_REQUESTS.select(database, "name = $1", &key).await?.pop();
+            record.request = request.map(|request| request.with("lease", 0));
         }
         Ok(record)
     }

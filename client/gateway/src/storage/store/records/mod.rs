@@ -2,7 +2,7 @@
 //!
 //! | file | has | is written |
 //! |---|---|---|
-//! | `records/EXCHANGE` | a mail's rows | before its invitation, after each change of stage, and after a deletion |
+//! | `records/EXCHANGE` | a mail's rows | before its invitation, and after each change of stage, report or deletion |
 //! | `identities/HASH-TIME-ID` | a customer's keys | before their row |
 //! | `drafts/MAILING` | a mailing's rows, while some are unsent | when it starts |
 //! | `acts/TIME-ID` | an [`Act`], such as an erasure or a revocation | after the act, and before it is confirmed |
@@ -14,7 +14,7 @@
 //! Tested in `queue::tests::rebuilt` and `queue::tests::replayed`.
 //!
 //! - A mail's record is made from its committed rows, so a failed submission has none.
-//! - A record has nothing that has been deleted from the rows.
+//! - An erasure, a removal and the end of retention rewrite or delete a mail's record.
 //! - Applying them can be repeated, and sends no first invitation.
 
 mod acts;
@@ -23,6 +23,7 @@ mod mailings;
 mod mails;
 mod rebuild;
 mod replay;
+mod resumption;
 mod rows;
 
 use std::io::Read as _;
@@ -34,6 +35,7 @@ use serde::de::DeserializeOwned;
 use super::Store;
 pub use acts::Act;
 pub(super) use acts::MailingRowId;
+pub(super) use mails::identify_by_record;
 pub use replay::{Recovery, StaleCredential};
 
 /// The directories that only these files are in, besides that of [`MailFile::Record`](crate::model::custody::MailFile).

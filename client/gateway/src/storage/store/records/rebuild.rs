@@ -8,19 +8,19 @@ use sqlx::AnyConnection;
 
 use super::mailings::{MAILING_ROWS, MAILINGS, unwatched};
 use super::mails::{
-    API_REQUESTS, DELIVERIES, ERASURES, MAIL_SIZES, MAILS, MailRecord, POSTINGS, RECEIVED_MAILS, REPORTS,
-    SEALED_HEADERS, TIMELINE,
+    DELIVERIES, ERASURES, MAIL_SIZES, MAILS, MailRecord, POSTINGS, RECEIVED_MAILS, REPORTS, SEALED_HEADERS,
+    TIMELINE,
 };
+use super::resumption::pending_retry;
 use super::rows::RecordedRow;
 use crate::common::concurrently;
 use crate::model::custody::MailFile;
 use crate::model::{
-    DeliveryReport, Exchange, ExchangeAction, Mail, MailAction, MailId, MailingId, Obstacle, ReceivedTopic,
-    Stage, TaskOutcome, TimelineEventKind,
+    Exchange, ExchangeAction, Mail, MailAction, MailingId, ReceivedTopic, Stage, TaskOutcome,
+    TimelineEventKind,
 };
-use crate::storage::store::delivery_reports::NewReport;
 use crate::storage::store::purge::{Occasion, keyed, link_deletions};
-use crate::storage::store::{Result, Store, decode_error, mailings, millis, received, tasks, time, usage};
+use crate::storage::store::{Result, Store, decode_error, mailings, millis, received, tasks, time};
 
 impl Store {
     /// Applies the records that were written at or after `since`, and returns the mails that the database lacked.
@@ -49,18 +49,24 @@ impl Store {
     pub(super) async fn apply_record(&self, exchange: &Exchange, since: Timestamp) -> anyhow::Result<bool> {
         let record = self.read_json::<MailRecord>(&MailFile::Record.name(exchange)).await?;
         let Some(record) = record.filter(|record| record.time >= millis(since)) else { return Ok(false) };
+        let resumption = match &record.mail {
+            Some(row) => Some(Box::pin(self.plan_resumption(row, &record)).await?),
+            None => None,
+        };
         let (rows, owned_exchange) = (record.clone(), exchange.clone());
         let merge = self.database.transact(move |connection| {
             Box::pin(async move {
                 merge_recipient_side(connection, &owned_exchange, &rows).await?;
-                merge_sender_side(connection, &owned_exchange, &rows).await
+                if merge_sender_side(connection, &owned_exchange, &rows).await?
+                    && let Some(resumption) = resumption
+                {
+                    resumption.apply(connection).await?;
+                }
+                Ok(())
             })
         });
-        let is_new = merge.await?;
+        merge.await?;
         if let Some((row, mail)) = record.mail.as_ref().zip(self.mail_by_exchange(exchange).await?) {
-            if is_new {
-                Box::pin(self.resume(&mail, row, &record)).await?;
-            }
             self.reach_recorded_stage(&mail, row, &record).await?;
             if let Some(place) = &mail.options.mailing {
                 self.remove_files_of_row(&place.mailing, place.number).await?;
@@ -73,50 +79,9 @@ impl Store {
         Ok(true)
     }
 
-    /// Queues the work for a mail that has just been added.
-    async fn resume(&self, mail: &Mail, row: &RecordedRow, record: &MailRecord) -> anyhow::Result<()> {
-        let now = fairpost::now();
-        let is_uncertain = |entry: &RecordedRow| {
-            entry.text("step").is_ok_and(|step| step == TimelineEventKind::InvitationUnconfirmed.name())
-        };
-        let stage = recorded_stage(row)?;
-        // The sender may have stopped it or sent another, so its recipient hears of it only if she asks for that.
-        let is_unconfirmed = stage == Stage::Sealed && !mail.is_link_disabled && mail.bounce.is_none();
-        let mut new_tasks = Vec::new();
-        if stage == Stage::Sent && !record.timeline.iter().any(is_uncertain) {
-            // A reminder that was due earlier may have been sent.
-            let times = mail.options.reminders.iter().map(|delay| mail.created.plus(delay.span()));
-            let future_times = times.enumerate().filter(|(_, at)| now < *at);
-            new_tasks
-                .extend(future_times.map(|(number, at)| (MailAction::Remind { number }.on(&mail.id), at)));
-        }
-        new_tasks.extend(record.awaits_posting.then(|| (MailAction::Post.on(&mail.id), now)));
-        new_tasks.extend(mail.bounce.is_some().then(|| (MailAction::Withdraw.on(&mail.id), now)));
-        let billed_mail = mail.customer().map(|sender| (sender.clone(), mail.created));
-        let change = self.database.transact(move |connection| {
-            Box::pin(async move {
-                if let Some((sender, created)) = billed_mail {
-                    usage::increment(connection, &sender, created, 1, 0).await?;
-                }
-                tasks::schedule(connection, &new_tasks).await
-            })
-        });
-        change.await?;
-        if is_unconfirmed {
-            let report = DeliveryReport::Blocked(Obstacle::UnconfirmedInvitation, String::new());
-            // As a sent mail it takes reminders, and no page says that it is about to leave.
-            let update =
-                keyed("UPDATE mails SET stage = 'sent' WHERE id = $1 AND stage = 'sealed'", &mail.id);
-            self.store_report_with(&mail.id, NewReport::new(report, &[]), vec![update]).await?;
-        }
-        Ok(())
-    }
-
     async fn reach_recorded_stage(&self, mail: &Mail, row: &RecordedRow, record: &MailRecord) -> Result<()> {
         let stage = recorded_stage(row)?;
-        let is_invitation = |entry: &&RecordedRow| {
-            entry.text("step").is_ok_and(|step| step == TimelineEventKind::Invited.name())
-        };
+        let is_invitation = |entry: &&RecordedRow| entry.is_step(TimelineEventKind::Invited);
         let at = match stage {
             Stage::Sealed => None,
             Stage::Sent => record
@@ -139,7 +104,7 @@ impl Store {
     }
 }
 
-fn recorded_stage(mail: &RecordedRow) -> Result<Stage> {
+pub(super) fn recorded_stage(mail: &RecordedRow) -> Result<Stage> {
     Stage::from_name(mail.text("stage")?).ok_or_else(|| decode_error("stage"))
 }
 
@@ -190,7 +155,7 @@ async fn merge_sender_side(
     let Some(mail) = &record.mail else { return Ok(false) };
     let (id, stage) = (mail.text("id")?, recorded_stage(mail)?);
     let mut open_mail = mail.clone().with("stage", Stage::Sealed.name()).without("decided").without("posted");
-    if stage == Stage::Sealed {
+    if stage == Stage::Sealed || pending_retry(record).is_some() {
         open_mail = open_mail.with("restored", 1);
     }
     // The same letter may have been submitted again before its files were copied back.
@@ -227,9 +192,6 @@ async fn merge_sender_side(
     if let Some(size) = &record.size {
         MAIL_SIZES.insert(connection, size).await?;
     }
-    if let Some(request) = &record.request {
-        API_REQUESTS.insert(connection, &request.clone().with("lease", 0)).await?;
-    }
     if let Some((mailing, row)) = record.mailing.as_ref().zip(record.mailing_row.as_ref()) {
         MAILINGS.insert(connection, &unwatched(mailing)).await?;
         let claim = "(mailing, number) DO UPDATE SET state = 'sent', mail = excluded.mail, brake = excluded.brake, \
@@ -238,8 +200,5 @@ async fn merge_sender_side(
         let mailing_id = MailingId::new(mailing.text("id")?);
         mailings::ensure_summary_task(connection, &mailing_id, fairpost::now()).await?;
     }
-    let mut new_tasks = vec![MailAction::Follow.on(&MailId::new(id))];
-    new_tasks.extend(record.delivery.is_some().then(|| ExchangeAction::Receive.on(exchange)));
-    tasks::insert(connection, &new_tasks, fairpost::now()).await?;
     Ok(true)
 }

@@ -26,6 +26,8 @@ pub struct Recovery {
     pub repeated_acts: u64,
     /// Why each of the other acts could not be repeated.
     pub failed_acts: Vec<String>,
+    /// Files with customers' keys. The mails that were sealed with them or for them can't be followed or opened.
+    pub damaged_identities: Vec<String>,
     pub stale_credentials: Vec<StaleCredential>,
 }
 
@@ -34,6 +36,12 @@ pub struct Recovery {
 pub struct StaleCredential {
     pub owner: String,
     pub id: String,
+}
+
+impl Recovery {
+    pub fn is_complete(&self) -> bool {
+        self.failed_acts.is_empty() && self.damaged_identities.is_empty()
+    }
 }
 
 impl Store {
@@ -57,7 +65,8 @@ impl Store {
                 }
             }
         }
-        recovery.rebuilt_mails = Box::pin(store.rebuild_mails(since)).await?;
+        recovery =
+            Recovery { failed_acts: recovery.failed_acts, ..Box::pin(store.rebuild_mails(since)).await? };
         for (name, at, act) in repeated_acts {
             Box::pin(store.repeat_on_rebuilt_mails(&act, at, since)).await?;
             let credentials = &mut recovery.stale_credentials;
@@ -70,6 +79,15 @@ impl Store {
                     credentials.retain(|credential| credential.id != id);
                     recovery.repeated_acts += 1;
                 }
+                Act::RemoveCustomer { users, .. } | Act::CloseAccount { domain: users, .. } => {
+                    let names_users = |owner: &str| {
+                        [owner, owner.rsplit('@').next().unwrap_or_default()]
+                            .iter()
+                            .any(|name| name.eq_ignore_ascii_case(&users))
+                    };
+                    credentials.retain(|credential| !names_users(&credential.owner));
+                    recovery.repeated_acts += 1;
+                }
                 Act::SendDraft { .. } => {}
                 _ => recovery.repeated_acts += 1,
             }
@@ -78,11 +96,11 @@ impl Store {
         Ok(recovery)
     }
 
-    /// Adds the identities and the mails that have a record from `since` on, and returns the number of those mails.
-    /// Gateways may be running.
-    pub(crate) async fn rebuild_mails(&self, since: Timestamp) -> anyhow::Result<u64> {
-        self.apply_identity_records(since).await?;
-        Ok(Box::pin(self.apply_records(since, true)).await?.len() as u64)
+    /// Adds the identities and the mails that have a record from `since` on. Gateways may be running.
+    pub(crate) async fn rebuild_mails(&self, since: Timestamp) -> anyhow::Result<Recovery> {
+        let damaged_identities = self.apply_identity_records(since).await?;
+        let rebuilt_mails = Box::pin(self.apply_records(since, true)).await?.len() as u64;
+        Ok(Recovery { rebuilt_mails, damaged_identities, ..Recovery::default() })
     }
 
     /// Repeats an act that was taken at the time `at`.
@@ -90,18 +108,22 @@ impl Store {
         let database = &self.database;
         match act {
             Act::Hold { exchange } => self.hold_since(exchange, at).await?,
-            Act::LiftHold { exchange } => self.lift_hold(exchange).await?,
+            Act::LiftHold { exchange } => {
+                // After an earlier restore, the database can have a later hold.
+                let delete = keyed("DELETE FROM holds WHERE exchange = $1 AND placed <= $2", exchange);
+                database.execute(delete.bind(millis(at))).await?;
+            }
             Act::Erase { .. } | Act::Withdraw { .. } => {
                 Box::pin(self.repeat_on_rebuilt_mails(act, at, since)).await?
             }
             Act::WithdrawMailing { mailing, rows } => self.withdraw_rows_again(mailing, rows).await?,
             Act::SendDraft { draft, mailing } => {
-                if let Some(mailing) = mailing {
-                    self.apply_mailing_record(mailing).await?;
-                }
                 database
                     .execute(keyed("DELETE FROM portal_drafts WHERE id = $1 AND sent = 0", draft))
                     .await?;
+                if let Some(mailing) = mailing {
+                    self.apply_mailing_record(mailing).await?;
+                }
                 self.remove_draft_files_by("draft", draft).await?;
             }
             Act::RemoveCustomer { users, from, closed } => {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, AssertSqlSafe, Row as _};
 
+use crate::model::TimelineEventKind;
 use crate::storage::store::{Database, Result, decode_error, placeholders, schema};
 
 // Stored records outlive a migration. One that renames or reinterprets a recorded column must convert them too.
@@ -20,7 +21,7 @@ pub(super) struct Table {
     pub(super) columns: &'static str,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Value {
     Number(i64),
@@ -41,7 +42,7 @@ impl From<&str> for Value {
 }
 
 /// A column that is NULL is left out.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct RecordedRow(BTreeMap<String, Value>);
 
 impl RecordedRow {
@@ -60,6 +61,11 @@ impl RecordedRow {
     pub(super) fn bytes(&self, column: &str) -> Option<Vec<u8>> {
         let Some(Value::Bytes { base64 }) = self.0.get(column) else { return None };
         BASE64_STANDARD.decode(base64).ok()
+    }
+
+    /// Whether it is a timeline entry of this kind.
+    pub(super) fn is_step(&self, kind: TimelineEventKind) -> bool {
+        self.text("step").is_ok_and(|step| step == kind.name())
     }
 
     pub(super) fn with(mut self, column: &str, value: impl Into<Value>) -> Self {

@@ -130,7 +130,7 @@ async fn a_mail_has_one_end(gateways: &Gateways) {
 
     let name = end.stage.name();
     // The sender has no webhook to call.
-    let expected = [format!("notify:end:{name}"), "notify:end:sent".to_owned()];
+    let expected = [format!("notify:end:{name}"), "notify:end:sent".to_owned(), "record:endend".to_owned()];
     let due: HashSet<String> =
         gateways.lease_due(now.plus(Span::from_seconds(60))).await.into_iter().collect();
     assert_eq!(due, expected.into_iter().collect());
@@ -162,7 +162,10 @@ async fn a_stage_and_its_tasks_come_together(gateways: &Gateways) {
     gateways.one.complete(&deliver(id), &reached(Stage::Sent)).await.unwrap();
     database.execute(sqlx::query("DELETE FROM api_webhooks WHERE id = $1").bind(id)).await.unwrap();
     let due = gateways.lease_due(fairpost::now().plus(Span::from_seconds(10))).await;
-    assert_eq!(due, ["call:together:sent", "follow:together", "notify:together:sent"]);
+    assert_eq!(
+        due,
+        ["call:together:sent", "follow:together", "notify:together:sent", "record:togethertogether"]
+    );
 }
 
 /// Only one gateway gets a task until its lease expires.

@@ -10,7 +10,7 @@ use crate::storage::encryption_at_rest::generate_key;
 use crate::storage::store::portal_drafts::draft_file_name;
 use crate::testing::{files_containing, postgres};
 
-/// The numbers of mailings, of their rows, and of their files.
+/// The numbers of mailings, of their rows, and of their files, which include their records.
 async fn stored_counts(portal: &PortalGateway) -> [usize; 3] {
     let pool = portal.gateway.store.database().pool();
     let count =
@@ -32,7 +32,7 @@ async fn check_deletion(portal: PortalGateway) {
     anna.post(&format!("{path}/stop"), &[]).await;
     assert!(super::run_watcher(&portal, &path, ANNA, 0).await.starts_with("Mailing finished"));
     // The mail's pending notification holds it for a year. The next cleanup then deletes the mailing.
-    for (days, remaining) in [(29, [1, 2, 3]), (31, [1, 2, 0]), (600, [1, 1, 0]), (600, [0, 0, 0])] {
+    for (days, remaining) in [(29, [1, 2, 4]), (31, [1, 2, 0]), (600, [1, 1, 0]), (600, [0, 0, 0])] {
         let then = fairpost::now().plus(Span::from_seconds(days * 86_400));
         Box::pin(cleanup::remove_old(&portal.gateway, then)).await.unwrap();
         assert_eq!(stored_counts(&portal).await, remaining, "{days}");
