@@ -76,7 +76,8 @@ impl Counters {
             } else if let Some(mail) =
                 self.newest_mails.iter_mut().rfind(|mail| mail.exchange == leaf.exchange)
             {
-                let earlier = std::mem::replace(mail, CountedMail { verdict: leaf.verdict, ..*mail });
+                let earlier = *mail;
+                mail.verdict = leaf.verdict;
                 self.adjust(earlier, -1);
                 self.adjust(CountedMail { verdict: leaf.verdict, ..earlier }, 1);
             }
