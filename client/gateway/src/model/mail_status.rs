@@ -148,7 +148,7 @@ impl MailStatus {
     pub(crate) fn of(facts: MailFacts) -> Self {
         let MailFacts { needs_attention, is_replaced, is_row_handled, .. } = facts;
         let state = facts.state();
-        let was_never_marked = state == State::Withdrawn && is_row_handled.is_some();
+        let was_never_marked = state == State::Withdrawn && is_row_handled.is_some() && !is_replaced;
         let is_handled = is_row_handled == Some(true) || !needs_attention && !was_never_marked;
         Self {
             state,

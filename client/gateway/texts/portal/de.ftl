@@ -105,9 +105,9 @@ portal-replace-question =
 portal-replace-withdraw = Zurückziehen: Dieses Schreiben ersetzt es
 portal-replace-keep = Offen lassen, obwohl dieses Schreiben es ersetzt
 portal-replace-separate = Offen lassen: Dies ist ein eigenes Schreiben
-portal-replace-late =
-    Es wurde nichts gesendet. Das Schreiben an { $recipient } wurde inzwischen angenommen und lässt sich nicht mehr
-    zurückziehen oder ersetzen. Sie können dieses trotzdem senden.
+portal-copied-accepted =
+    { $recipient } hat das kopierte Schreiben angenommen und kann es lesen. Es lässt sich nicht mehr zurückziehen.
+portal-not-sent-yet = Es wurde noch nichts gesendet. Prüfen Sie die Angaben unten, und senden Sie erneut.
 portal-send = Einschreiben senden
 portal-edit = Bearbeiten
 portal-sending =

@@ -99,9 +99,9 @@ portal-replace-question =
 portal-replace-withdraw = Withdraw it: this mail replaces it
 portal-replace-keep = Keep it open, although this mail replaces it
 portal-replace-separate = Keep it open: this is a separate letter
-portal-replace-late =
-    Nothing was sent. The mail to { $recipient } has been accepted in the meantime, so it can no longer be withdrawn or
-    replaced. You can still send this one.
+portal-copied-accepted =
+    { $recipient } has accepted the mail that you copied, and can read it. It can no longer be withdrawn.
+portal-not-sent-yet = Nothing has been sent yet. Check the details below, and send again.
 portal-send = Send certified mail
 portal-edit = Edit
 portal-sending = Your mail is being encrypted. Large files can take a few minutes. This page will show the result.

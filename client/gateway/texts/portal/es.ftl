@@ -99,9 +99,9 @@ portal-replace-question =
 portal-replace-withdraw = Retirarlo: este correo lo sustituye
 portal-replace-keep = Dejarlo abierto, aunque este correo lo sustituye
 portal-replace-separate = Dejarlo abierto: esta es otra carta
-portal-replace-late =
-    No se ha enviado nada. Entretanto se ha aceptado el correo a { $recipient }, que ya no se puede retirar ni
-    sustituir. Aun así puede enviar este.
+portal-copied-accepted =
+    { $recipient } ha aceptado el correo que usted copió y puede leerlo. Ya no se puede retirar.
+portal-not-sent-yet = Aún no se ha enviado nada. Revise los detalles de abajo y vuelva a enviar.
 portal-send = Enviar correo certificado
 portal-edit = Editar
 portal-sending =

@@ -105,9 +105,9 @@ portal-replace-question =
 portal-replace-withdraw = Le retirer : ce courrier le remplace
 portal-replace-keep = Le laisser ouvert, bien que ce courrier le remplace
 portal-replace-separate = Le laisser ouvert : ceci est un courrier distinct
-portal-replace-late =
-    Rien n'a été envoyé. Le courrier à { $recipient } a été accepté entre-temps et ne peut plus être retiré ni remplacé.
-    Vous pouvez tout de même envoyer celui-ci.
+portal-copied-accepted =
+    { $recipient } a accepté le courrier que vous avez copié et peut le lire. Il ne peut plus être retiré.
+portal-not-sent-yet = Rien n'a encore été envoyé. Vérifiez les détails ci-dessous, puis envoyez à nouveau.
 portal-send = Envoyer le recommandé
 portal-edit = Modifier
 portal-sending =

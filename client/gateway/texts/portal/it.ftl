@@ -99,9 +99,9 @@ portal-replace-question =
 portal-replace-withdraw = Ritirarla: questa lettera la sostituisce
 portal-replace-keep = Lasciarla aperta, anche se questa lettera la sostituisce
 portal-replace-separate = Lasciarla aperta: questa è una lettera distinta
-portal-replace-late =
-    Non è stato inviato nulla. Nel frattempo la lettera a { $recipient } è stata accettata e non può più essere ritirata
-    né sostituita. Può comunque inviare questa.
+portal-copied-accepted =
+    { $recipient } ha accettato la lettera che ha copiato e può leggerla. Non è più possibile ritirarla.
+portal-not-sent-yet = Non è stato ancora inviato nulla. Controlli i dettagli qui sotto e invii di nuovo.
 portal-send = Invia la raccomandata
 portal-edit = Modifica
 portal-sending =

@@ -60,9 +60,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let questions = Box::pin(repeated_letters::questions(&user, &draft, open_original)).await?;
     let content = html! {
         .heading { h1 { (title) } }
-        @if let Some(original) = replaceable.as_ref().filter(|_| user.query.non_empty("unsent").is_some()) {
-            (original.acceptance_alert(&user))
-        }
+        @if user.query.non_empty("unsent").is_some() { p.alert role="alert" { (user.translate("portal-not-sent-yet")) } }
         @if user.query.non_empty("changed").is_some() { p.alert role="alert" { (user.translate("portal-changed")) } }
         (draft_state::partly_sent_notice(&user, &sent_mails))
         (personal_details::warning(&user, &draft, &letter))

@@ -35,10 +35,12 @@ const CHOICES: [(&str, Choice, &str); 3] = [
 /// The mail that a draft can replace.
 pub(super) struct Replaceable {
     mail: Mail,
-    /// Whether it can still be accepted, and nobody has asked for its withdrawal.
+    /// Whether it can still be accepted, its mailing does not keep it back, and nobody has asked for its withdrawal.
     is_open: bool,
     /// Whether the draft looks like another attempt to reach the same person.
     is_preselected: bool,
+    /// Whether the draft goes only to other addresses.
+    is_readdressed: bool,
 }
 
 impl Replaceable {
@@ -65,45 +67,43 @@ impl Replaceable {
         let is_unchanged = files.iter().map(|file| &file.id).eq(&original.files)
             && text_digest(&draft.fields) == original.text_digest;
         let status = store.mail_status(&mail).await?;
-        let is_open = mail.is_answerable(user.now) && status.state != State::Withdrawing;
-        // If the original was declined or has expired, nothing suggests that another address is the same person's. An
+        let is_kept_back = status.state == State::Held && !status.is_on_its_way();
+        let is_open = mail.is_answerable(user.now) && status.state != State::Withdrawing && !is_kept_back;
+        // If the original was answered or has expired, nothing suggests that another address is the same person's. An
         // equal reference does not, since every copy inherits it.
-        let may_be_same_person = !matches!(mail.stage, Stage::Refused | Stage::Expired);
+        let may_be_same_person = !matches!(mail.stage, Stage::Accepted | Stage::Refused | Stage::Expired);
         let is_correction = is_unchanged && may_be_same_person && recipients.len() == 1;
         // The reference tells apart different letters to the same recipient.
         let is_preselected = has_same_reference && (has_same_recipient || is_correction);
-        Ok(Some(Self { mail, is_open, is_preselected }))
+        Ok(Some(Self { mail, is_open, is_preselected, is_readdressed: !has_same_recipient }))
     }
 
     pub(super) fn open_exchange(&self) -> Option<&Exchange> {
         self.is_open.then_some(&self.mail.exchange)
     }
 
-    /// Reads the preview's form. `None` if the user has to see the preview again: she has not decided about an open
-    /// original, or wants to replace one that has been accepted since.
-    pub(super) fn read_choice(&self, fields: &Fields) -> Option<Choice> {
-        let value = fields.get("replaces");
-        let choice = match CHOICES.into_iter().find(|(name, ..)| *name == value) {
-            Some((_, choice, _)) => choice,
-            None if self.is_open => return None,
-            None if value == "yes" => Choice::Replace,
-            None => Choice::Separate,
-        };
-        (choice == Choice::Separate || self.mail.stage != Stage::Accepted).then_some(choice)
+    /// An accepted letter is replaced only if it went to the wrong person.
+    fn can_be_replaced(&self) -> bool {
+        self.mail.stage != Stage::Accepted || self.is_readdressed
     }
 
-    /// Tells a user who wanted to replace the original that its recipient was quicker.
-    pub(super) fn acceptance_alert(&self, user: &User) -> Html {
-        html! {
-            @if self.mail.stage == Stage::Accepted {
-                p.alert role="alert" { (user.translate_with("portal-replace-late", "recipient", &self.mail.recipient)) }
-            }
+    /// Reads the preview's form. `None` if the user has to see the preview again: she has not decided about an open
+    /// original, or it has been accepted since she did.
+    pub(super) fn read_choice(&self, fields: &Fields) -> Option<Choice> {
+        let value = fields.get("replaces");
+        match CHOICES.into_iter().find(|(name, ..)| *name == value) {
+            Some((_, Choice::Separate, _)) => Some(Choice::Separate),
+            Some((_, choice, _)) => (self.mail.stage != Stage::Accepted).then_some(choice),
+            None if self.is_open => None,
+            None if value == "yes" => self.can_be_replaced().then_some(Choice::Replace),
+            None => Some(Choice::Separate),
         }
     }
 
     pub(super) fn controls(&self, user: &User) -> Html {
         let text = |id| user.translate_with(id, "recipient", &self.mail.recipient);
         html! {
+            @if self.mail.stage == Stage::Accepted { p.warning { (text("portal-copied-accepted")) } }
             @if self.is_open {
                 fieldset {
                     legend { p.warning { (text("portal-replace-question")) } }
@@ -111,7 +111,7 @@ impl Replaceable {
                         label.check { input type="radio" name="replaces" value=(value) required; (text(label)) }
                     }
                 }
-            } @else if self.mail.stage != Stage::Accepted {
+            } @else if self.can_be_replaced() {
                 label.check {
                     input type="checkbox" name="replaces" value="yes" checked[self.is_preselected]
                         aria-describedby="replaces-help";

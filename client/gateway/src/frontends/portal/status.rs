@@ -29,15 +29,12 @@ pub(super) fn advice(user: &User, mail: &Mail, status: MailStatus, has_letter: b
         _ if is_replaced && state == State::Accepted => Some(text("portal-replaced-accepted")),
         _ if is_replaced && state.has_failed() => Some(text("portal-attention-replaced")),
         _ if is_replaced && status.is_on_its_way() => Some(text("portal-replaced-open")),
-        Some(Cause::Undecidable) if !has_letter => {
-            Some(format!("{} {}", text(Cause::Undecidable.text_id()), text("portal-letter-gone")))
-        }
-        _ if state.has_failed() && !has_letter && status.can_be_dismissed() => {
-            Some(text("portal-letter-gone"))
-        }
         Some(cause) => Some(describe_cause(user, mail, cause)),
         None if status.has_delivery_problem() => Some(text("portal-attention-open")),
-        None => (state.has_failed() && !status.is_handled).then(|| text("portal-attention-ended")),
+        None => (state.has_failed() && !status.is_handled && has_letter).then(|| text("portal-attention-ended")),
     });
+    let may_be_sent_again =
+        state == State::Undecidable || state.has_failed() && (cause.is_some() || status.can_be_dismissed());
+    sentences.extend((may_be_sent_again && !has_letter && !is_replaced).then(|| text("portal-letter-gone")));
     sentences.join(" ")
 }

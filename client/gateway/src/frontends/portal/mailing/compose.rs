@@ -23,6 +23,7 @@ pub(in crate::frontends::portal) fn recipients_section(
         (form.hidden("mailing"))
         (form.hidden("columns"))
         @for (name, _) in table_file::LOAD_NOTE_FIELDS { (form.hidden(name)) }
+        (form.hidden(table_file::DIGEST_FIELD))
         (table_file::render_notes(user, form.fields))
         .beside {
             div {

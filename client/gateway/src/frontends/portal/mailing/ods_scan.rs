@@ -81,6 +81,10 @@ pub(super) fn scan_ods(content: &[u8]) -> Result<OdsAppearances, Refusal> {
                         {
                             (height, width) = (rows, columns.max(width));
                             copies = row_repeats.saturating_mul(cell_repeats);
+                            if element.name().0 == "table:covered-table-cell" {
+                                cells.spend(cell_repeats)?;
+                                appearance.visibility.cover(rows - row_repeats..rows, columns - cell_repeats..columns);
+                            }
                         }
                     }
                     None if element.name().0 == "table:table-column" => {

@@ -136,7 +136,7 @@ fn is_zero(cell: &str) -> bool {
 
 /// Whether a cell could be an address that has lost its `@`, as "ben.example.net" or "ben example.net".
 fn is_like_mistyped_address(cell: &str) -> bool {
-    cell.rsplit_once('.').filter(|_| !cell.contains('@')).is_some_and(|(rest, ending)| {
+    cell.trim_end_matches('>').rsplit_once('.').filter(|_| !cell.contains('@')).is_some_and(|(rest, ending)| {
         rest.ends_with(char::is_alphanumeric) && ending.len() > 1 && ending.chars().all(char::is_alphabetic)
     })
 }
@@ -255,12 +255,17 @@ fn first_row_index(
         leading_lines.iter().position(|line| line.has_cell(is_like_address)).unwrap_or(leading_lines.len());
     let row_width = lines.iter().find(|line| line.has_cell(is_like_address)).map_or(0, width);
     let has_mistyped_address = |line: &Line| is_like_mistyped_address(line.cell(Some(column)));
+    // "Tenant" is no heading if a recipient's row has it in the same column.
+    let is_heading = |(column, cell): (usize, &String)| {
+        is_known_heading(cell)
+            && !lines.iter().any(|row| row.cell(Some(column)) == cell && row.has_cell(is_like_address))
+    };
     // Headings have a cell in the address column, whereas a row without an address leaves it empty. Without any known
     // heading, a line is a row: a row that is taken for headings would get no letter, and nobody would notice.
     let has_other_headings = |line: &Line| {
         !line.cell(Some(column)).is_empty()
             && width(line) >= row_width.min(2)
-            && line.has_cell(is_known_heading)
+            && line.cells.iter().enumerate().any(is_heading)
             && !has_mistyped_address(line)
     };
     let is_like_row = |line: &&Line| {

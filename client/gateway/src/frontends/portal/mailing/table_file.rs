@@ -13,6 +13,7 @@ use tokio::task::spawn_blocking;
 use super::table::{MAX_COLUMNS, column_name};
 use super::workbook::{self, VisibleCells};
 use super::workbook_limits::{MAX_FILE_BYTES, MAX_UNPACKED_BYTES, Refusal};
+use crate::frontends::portal::session;
 use crate::frontends::portal::visit::{Failure, User};
 use crate::storage::store::portal_drafts::Fields;
 
@@ -23,6 +24,8 @@ pub(super) const LOAD_NOTE_FIELDS: [(&str, &str); 4] = [
     ("table_hidden_rows", "mailing-hidden-rows"),
     ("table_hidden_columns", "mailing-hidden-columns"),
 ];
+/// The hidden field with the loaded text's digest. The notes apply only while the table is unchanged.
+pub(super) const DIGEST_FIELD: &str = "table_digest";
 /// Half of a form's limit, so that the draft can still be saved with its message.
 const MAX_TEXT_BYTES: usize = 1_000_000;
 const MAX_SHEET_NAMES_CHARS: usize = 200;
@@ -46,8 +49,14 @@ pub(super) fn is_spreadsheet(name: &str) -> bool {
     is_workbook(name) || ["csv", "tsv", "tab"].contains(&extension(name).as_str())
 }
 
+/// Ignores white space, since a browser changes line ends.
+fn table_digest(fields: &Fields) -> String {
+    session::digest(&[&fields.get("table").split_whitespace().collect::<String>()])
+}
+
 pub(super) fn render_notes(user: &User, fields: &Fields) -> Html {
-    let notes = LOAD_NOTE_FIELDS.into_iter().filter(|(name, _)| fields.non_empty(name).is_some());
+    let is_as_loaded = fields.get(DIGEST_FIELD) == table_digest(fields);
+    let notes = LOAD_NOTE_FIELDS.into_iter().filter(|(name, _)| is_as_loaded && fields.non_empty(name).is_some());
     let sentences: Vec<_> =
         notes.map(|(name, id)| user.translate_with(id, "value", fields.get(name))).collect();
     html! { @if !sentences.is_empty() { p.note role="status" { (sentences.join(" ")) } } }
@@ -112,6 +121,7 @@ pub(in crate::frontends::portal) async fn receive(
         return Ok(Some(user.translate("mailing-table-empty")));
     }
     fields.0.insert("table".to_owned(), text);
+    fields.0.insert(DIGEST_FIELD.to_owned(), table_digest(fields));
     let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
     let hidden_columns: Vec<_> = hidden_columns.into_iter().take(MAX_COLUMNS).map(column_name).collect();
     let hidden_rows = if hidden_row_count > 0 { hidden_row_count.to_string() } else { String::new() };

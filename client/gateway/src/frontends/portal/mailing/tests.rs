@@ -63,6 +63,8 @@ fn no_recipient_disappears_among_headings_or_quotes() {
         ("Tenants;March\n1;Ida;i.pdf;\n2;Ben;b.pdf;b@example.net", (2, RowError::NoAddress)),
         ("ben.example.net;Ben Meier;Flat 1\ni@example.net;Ida;Flat 2", (1, bad_address("ben.example.net"))),
         ("ben.example.net;Ben;Tenant\ni@example.net;Ida;Owner", (1, bad_address("ben.example.net"))),
+        ("by post;Ben;Tenant\ni@example.net;Ida;Tenant", (1, bad_address("by post"))),
+        ("Ben <ben.example.net>;Tenant\ni@example.net;Owner", (1, bad_address("Ben <ben.example.net>"))),
         ("Ben;ben at example\nIda;i@example.net", (1, bad_address("ben at example"))),
         ("ben.example.net\ni@example.net", (1, bad_address("ben.example.net"))),
         ("ben.example.net\ni@example.net;Ida;Flat 2", (1, bad_address("ben.example.net"))),

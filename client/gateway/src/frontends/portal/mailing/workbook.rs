@@ -5,7 +5,7 @@
 //! Tested in `portal::tests::mailing::workbook`.
 //!
 //! - Rows and columns keep their places, so the review's numbers are those of the sheet.
-//! - Hidden rows and columns are left empty, and counted.
+//! - Hidden rows and columns are left empty, and counted. Cells under a merged cell are left empty.
 //! - A text or a whole number is read as its format shows it. If that is unknown, and for any other value, the cell
 //!   becomes [`UNREAD_CELL`].
 //! - No guess decides between two sheets with addresses.
@@ -161,7 +161,7 @@ impl Sheet {
     ) -> Result<(), Refusal> {
         text_bytes.spend(text.len())?;
         let text = sanitized_line(text, usize::MAX);
-        if text.is_empty() {
+        if text.is_empty() || visibility.is_covered(position) {
             return Ok(());
         }
         // Hidden addresses count too, or a filter without a match would make another sheet the list of recipients.

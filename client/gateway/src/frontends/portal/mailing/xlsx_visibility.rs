@@ -1,4 +1,4 @@
-//! Reads which rows and columns of an .xlsx file's sheets are hidden, which calamine does not report.
+//! Reads which rows, columns and cells of an .xlsx file's sheets are hidden, which calamine does not report.
 
 use std::collections::HashMap;
 use std::io::{Cursor, Read as _};
@@ -6,8 +6,9 @@ use std::io::{Cursor, Read as _};
 use quick_xml::events::{BytesStart, Event};
 use zip::ZipArchive;
 
+use super::table::MAX_COLUMNS;
 use super::visibility::Visibility;
-use super::workbook_limits::{Budget, MAX_UNPACKED_BYTES, Refusal};
+use super::workbook_limits::{Budget, MAX_CELLS, MAX_UNPACKED_BYTES, Refusal};
 
 pub(super) struct Package<'b> {
     archive: ZipArchive<Cursor<&'b [u8]>>,
@@ -51,6 +52,7 @@ impl<'b> Package<'b> {
     pub(super) fn visibility(&mut self, sheet: &str) -> Result<Visibility, Refusal> {
         let path = self.paths_by_sheet.get(sheet).ok_or(Refusal::Unreadable)?.clone();
         let (mut visibility, mut row) = (Visibility::default(), 0_usize);
+        let mut merged_columns = Budget(MAX_CELLS);
         self.visit(&path, |element| {
             let is_hidden = |size: &str| -> Result<bool, Refusal> {
                 Ok(matches!(attribute(element, "hidden")?.as_str(), "1" | "true")
@@ -67,6 +69,16 @@ impl<'b> Package<'b> {
                     visibility
                         .hidden_columns
                         .push(first.saturating_sub(1)..attribute(element, "max")?.parse()?);
+                }
+                "mergeCell" => {
+                    if let Some((first, last)) = attribute(element, "ref")?.split_once(':') {
+                        let ((top, left), (bottom, right)) = (position(first)?, position(last)?);
+                        // A table with a cell further right is refused anyway.
+                        let columns = left + 1..right.min(MAX_COLUMNS) + 1;
+                        merged_columns.spend(columns.len() + 1)?;
+                        visibility.cover(top + 1..bottom + 1, left..left + 1);
+                        visibility.cover(top..bottom + 1, columns);
+                    }
                 }
                 "sheetView" => {
                     visibility.hides_zeros |=
@@ -107,6 +119,16 @@ impl<'b> Package<'b> {
             }
         }
     }
+}
+
+/// The row and column, from 0, of a cell's name such as "B7".
+fn position(name: &str) -> Result<(usize, usize), Refusal> {
+    let (letters, digits) = name.split_at(name.find(|symbol: char| symbol.is_ascii_digit()).unwrap_or(0));
+    let column = letters.bytes().try_fold(0_u16, |column, letter| {
+        column.checked_mul(26)?.checked_add(u16::from(letter.to_ascii_uppercase().checked_sub(b'A')?) + 1)
+    });
+    let column = column.and_then(|column| column.checked_sub(1)).ok_or(Refusal::Unreadable)?;
+    Ok((digits.parse::<u32>()?.saturating_sub(1) as usize, column.into()))
 }
 
 /// The value of the attribute with this name in any namespace; empty if there is none.

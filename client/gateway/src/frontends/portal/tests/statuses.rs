@@ -99,6 +99,17 @@ async fn an_archived_mail_is_not_to_be_sent_again() {
 }
 
 #[tokio::test]
+async fn an_archived_mail_keeps_its_cause() {
+    let portal = PortalGateway::open(KEEP_EVIDENCE).await;
+    let (mail, path) = sent_mail(&portal, &portal.log_in(ANNA).await).await;
+    portal.gateway.store.mark_undeliverable(&mail.id, NEVER_SENT_REASON).await.unwrap();
+    portal.set_stage(&mail, Stage::Undeliverable).await;
+    clean_up_after(&portal.gateway, &mail, 500).await.unwrap();
+    let anna = portal.log_in(ANNA).await;
+    anna.get(&path).await.expect_all(200, &["The cause lies with our service", "write a new mail"]);
+}
+
+#[tokio::test]
 async fn files_have_the_mail_number_of_the_pages() {
     let (portal, anna) = PortalGateway::with_anna().await;
     let (mail, _) = sent_mail(&portal, &anna).await;

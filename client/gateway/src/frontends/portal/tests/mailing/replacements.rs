@@ -209,6 +209,8 @@ async fn continuing_does_not_send_a_replaced_letter() {
     let path = start(&anna, &[BEN, "ida@example.net"], &[]).await;
     let mails = send(&portal.gateway, &path, 1..=2).await;
     anna.post(&format!("{path}/stop"), &[]).await;
+    let preview = anna.get(&format!("{}/preview", anna.copy(&mails[0]).await)).await;
+    assert!(!preview.expect(200, "This replaces the mail").text.contains("can still be accepted"));
     send_again(&portal, &anna, &mails[0], &[], Some(true)).await;
     resume(&anna, &path).await;
     for (mail, is_held) in mails.iter().zip([true, false]) {
@@ -262,6 +264,7 @@ async fn an_open_original_is_withdrawn_on_request() {
     // The page reloads until the withdrawal is recorded.
     choose(&anna, &preview, "withdraw").await.expect(200, &format!("{:.16} (Withdrawn)", original.exchange));
     assert!(!anna.get("/?status=attention").await.text.contains(original.exchange.as_str()));
+    assert!(!anna.get(&format!("/mails/{}", original.exchange)).await.text.contains("Mark as handled"));
     assert!(!is_printed(&anna, &path).await);
 }
 
@@ -270,9 +273,22 @@ async fn an_acceptance_before_the_click_stops_the_replacement() {
     let (portal, anna) = PortalGateway::with_anna().await;
     let (_, original, preview) = readdress_open_letter(&portal, &anna).await;
     portal.set_stage(&original, Stage::Accepted).await;
-    choose(&anna, &preview, "withdraw").await.expect(200, "has been accepted in the meantime");
+    choose(&anna, &preview, "withdraw").await.expect_all(200, &["Nothing has been sent", "mail that you copied, and can read"]);
     assert_eq!(portal.mails_of(ANNA).await.len(), 1);
     choose(&anna, &preview, "").await.mail_path();
+}
+
+#[tokio::test]
+async fn an_original_that_was_accepted_during_editing_is_reported_and_can_be_replaced() {
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let (path, original, preview) = readdress_open_letter(&portal, &anna).await;
+    portal.set_stage(&original, Stage::Accepted).await;
+    let preview = anna.get(&preview.path).await;
+    preview.expect_all(200, &[&format!("{BEN} has accepted the mail that you copied"), "This replaces the mail"]);
+    assert!(!preview.text.contains(" checked"));
+    let copy_path = choose(&anna, &preview, "yes").await.mail_path();
+    portal.set_stage(&portal.mail_at(&copy_path).await, Stage::Expired).await;
+    assert!(is_printed(&anna, &path).await);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! A table that is loaded from a workbook. LibreOffice has written `inputs/tenants.*` and `inputs/filtered.*`.
+//! A table that is loaded from a workbook. LibreOffice has written the workbooks in `inputs`.
 
 use std::io::{Cursor, Read as _, Write as _};
 
@@ -63,6 +63,33 @@ async fn a_workbook_gives_what_its_user_saw() {
         review.expect_all(200, &["Send 5 letters", "filters them: 4.", "columns that were left out: B."]);
         assert_eq!(letters(&review), letters(&pasted));
         assert_eq!(review.confirmation().1, "", "an ordinary mailing needs no tick");
+    }
+}
+
+#[tokio::test]
+async fn the_note_on_hidden_rows_goes_with_its_table() {
+    let (_portal, anna) = PortalGateway::with_anna().await;
+    let draft = load(&anna, "a.xlsx", FILTERED_XLSX).await.path.replace("/mailing", "");
+    let form = anna.get(&draft).await;
+    let hidden = |name| form.between(&format!("name=\"{name}\" value=\""), "\"");
+    let loaded = form.between("<textarea id=\"table\"", "</textarea>").split_once('>').unwrap().1;
+    for (table, has_note) in [(loaded, true), ("ida@example.net", false)] {
+        let notes = ["table_hidden_rows", "table_digest"].map(|name| (name, hidden(name)));
+        let review = submit(&anna, &draft, &[notes[0], notes[1], ("table", table)], &[]).await;
+        assert_eq!(review.text.contains("filters them: 4."), has_note, "{review:?}");
+    }
+}
+
+/// In `inputs/merged.*`, A2:A3 and B4:C4 are merged, and LibreOffice has kept what A3 and C4 had before.
+#[tokio::test]
+async fn a_cell_under_a_merged_cell_is_empty() {
+    let (_portal, anna) = PortalGateway::with_anna().await;
+    let shown = "E-mail\tName\tReference\nben@example.net\tBen Meier\tA1\n\nida@example.net\tIda Berg\n\
+                 urs@example.net\tUrs Frei\tA4";
+    let pasted = submit(&anna, &anna.get("/new").await.path, &[("table", shown)], &[]).await;
+    pasted.expect(200, "Send 3 letters");
+    for workbook in [&include_bytes!("../inputs/merged.xlsx")[..], include_bytes!("../inputs/merged.ods")] {
+        assert_eq!(letters(&load(&anna, "a.xlsx", workbook).await), letters(&pasted));
     }
 }
 
