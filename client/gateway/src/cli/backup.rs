@@ -177,7 +177,7 @@ fn render_summary(verb: &str, summary: &BackupSummary) -> String {
 }
 
 fn render_aftermath(aftermath: &Aftermath) -> String {
-    let Recovery { rebuilt_mails, repeated_acts, failed_acts, damaged_identities, stale_credentials } =
+    let Recovery { rebuilt_mails, repeated_acts, failed_acts, damaged_records, stale_credentials } =
         &aftermath.recovery;
     let mut lines = Vec::new();
     if let Some(period) = &aftermath.lost_period {
@@ -189,8 +189,8 @@ fn render_aftermath(aftermath: &Aftermath) -> String {
         ));
     }
     lines.extend(failed_acts.iter().map(|act| format!("Repeat by hand: {}", printable(act))));
-    lines.extend(damaged_identities.iter().map(|name| {
-        format!("damaged: {name} has a customer's new keys, without which that customer's mails can't be opened or followed")
+    lines.extend(damaged_records.iter().map(|name| {
+        format!("damaged: {name} is needed for the mails since the backup. Restore again with an intact copy, if the old store has one")
     }));
     let runbook = "docs/gateway/restore.md#if-the-files-are-lost";
     match aftermath {
@@ -216,7 +216,12 @@ fn render_aftermath(aftermath: &Aftermath) -> String {
         lines.push(
             "These mails can't be rebuilt. The gateway tells each sender who is a customer:".to_owned(),
         );
-        lines.extend(aftermath.lost_mails.iter().map(|orphan| format!("    {orphan}")));
+        lines.extend(
+            aftermath
+                .lost_mails
+                .iter()
+                .map(|orphan| format!("    {:.16} {orphan}", orphan.exchange.as_str())),
+        );
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
 }

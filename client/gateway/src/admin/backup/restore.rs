@@ -24,6 +24,7 @@ use crate::storage::store::{Database, Store, sqlite_address};
 
 /// A gateway with an older schema has recorded neither mails nor acts.
 const FIRST_SCHEMA_WITH_RECORDS: usize = 23;
+const SCRATCH_DIRECTORY: &str = "restoring";
 
 /// Which files a restore takes besides the backup's.
 #[derive(Clone, Debug, Default)]
@@ -69,7 +70,10 @@ pub async fn restore_with(
 ) -> anyhow::Result<(BackupSummary, Aftermath)> {
     create_private_directory(&config.data)?;
     // The backup itself stays as it is, and may be read-only.
-    let scratch = tempfile::tempdir_in(&config.data)?;
+    // An interrupted restore has left its copy under the same name.
+    let _ = fs::remove_dir_all(config.data.join(SCRATCH_DIRECTORY));
+    let scratch =
+        tempfile::Builder::new().prefix(SCRATCH_DIRECTORY).rand_bytes(0).tempdir_in(&config.data)?;
     let (snapshot, schema_version) = Box::pin(open_copy(directory, scratch.path())).await?;
     let database = Database::open(&config.database()).await?;
     database.expect_known_schema().await?;

@@ -31,7 +31,9 @@ pub(super) fn advice(user: &User, mail: &Mail, status: MailStatus, has_letter: b
         _ if is_replaced && status.is_on_its_way() => Some(text("portal-replaced-open")),
         Some(cause) => Some(describe_cause(user, mail, cause)),
         None if status.has_delivery_problem() => Some(text("portal-attention-open")),
-        None => (state.has_failed() && !status.is_handled && has_letter).then(|| text("portal-attention-ended")),
+        None => {
+            (state.has_failed() && !status.is_handled && has_letter).then(|| text("portal-attention-ended"))
+        }
     });
     let may_be_sent_again =
         state == State::Undecidable || state.has_failed() && (cause.is_some() || status.can_be_dismissed());

@@ -243,7 +243,8 @@ async fn final_notification<'n>(
     if let Some(reason) = mail.bounce.as_deref().filter(|_| stage == Stage::Undeliverable) {
         notification.quote_server_reply(reason);
     }
-    if let Some(cause) = status.cause {
+    // `explain_missing_answer` tells of an unconfirmed invitation.
+    if let Some(cause) = status.cause.filter(|cause| *cause != Cause::InvitationUnconfirmed) {
         notification.add_paragraph(cause.text_id());
     }
     if status.is_replaced && status.state == State::Accepted {

@@ -305,5 +305,18 @@ async fn a_damaged_identity_is_reported() {
                 .unwrap();
         })
         .await;
-    assert!(aftermath.recovery.damaged_identities.len() == 1 && !aftermath.recovery.is_complete());
+    assert!(aftermath.recovery.damaged_records.len() == 1 && !aftermath.recovery.is_complete());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_record_is_named() {
+    let (mut queue, _) = QueueGateway::with_sent_mail("", "").await;
+    let (name, aftermath) = queue
+        .rebuild_after(async |queue| {
+            let name = format!("records/{}", queue.send_from(NEW_SENDER, "").await.exchange);
+            std::fs::write(queue.gateway.config.data.join("files").join(&name), "").unwrap();
+            name
+        })
+        .await;
+    assert_eq!((aftermath.recovery.is_complete(), aftermath.recovery.damaged_records), (false, vec![name]));
 }

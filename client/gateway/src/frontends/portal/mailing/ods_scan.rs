@@ -83,7 +83,9 @@ pub(super) fn scan_ods(content: &[u8]) -> Result<OdsAppearances, Refusal> {
                             copies = row_repeats.saturating_mul(cell_repeats);
                             if element.name().0 == "table:covered-table-cell" {
                                 cells.spend(cell_repeats)?;
-                                appearance.visibility.cover(rows - row_repeats..rows, columns - cell_repeats..columns);
+                                appearance
+                                    .visibility
+                                    .cover(rows - row_repeats..rows, columns - cell_repeats..columns);
                             }
                         }
                     }

@@ -136,9 +136,13 @@ fn is_zero(cell: &str) -> bool {
 
 /// Whether a cell could be an address that has lost its `@`, as "ben.example.net" or "ben example.net".
 fn is_like_mistyped_address(cell: &str) -> bool {
-    cell.trim_end_matches('>').rsplit_once('.').filter(|_| !cell.contains('@')).is_some_and(|(rest, ending)| {
-        rest.ends_with(char::is_alphanumeric) && ending.len() > 1 && ending.chars().all(char::is_alphabetic)
-    })
+    cell.trim_end_matches('>').rsplit_once('.').filter(|_| !cell.contains('@')).is_some_and(
+        |(rest, ending)| {
+            rest.ends_with(char::is_alphanumeric)
+                && ending.len() > 1
+                && ending.chars().all(char::is_alphabetic)
+        },
+    )
 }
 
 /// A column's name in a spreadsheet: A to Z, then AA.

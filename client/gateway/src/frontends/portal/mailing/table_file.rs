@@ -56,7 +56,8 @@ fn table_digest(fields: &Fields) -> String {
 
 pub(super) fn render_notes(user: &User, fields: &Fields) -> Html {
     let is_as_loaded = fields.get(DIGEST_FIELD) == table_digest(fields);
-    let notes = LOAD_NOTE_FIELDS.into_iter().filter(|(name, _)| is_as_loaded && fields.non_empty(name).is_some());
+    let notes =
+        LOAD_NOTE_FIELDS.into_iter().filter(|(name, _)| is_as_loaded && fields.non_empty(name).is_some());
     let sentences: Vec<_> =
         notes.map(|(name, id)| user.translate_with(id, "value", fields.get(name))).collect();
     html! { @if !sentences.is_empty() { p.note role="status" { (sentences.join(" ")) } } }

@@ -23,13 +23,13 @@ use crate::storage::store::purge::{Occasion, keyed, link_deletions};
 use crate::storage::store::{Result, Store, decode_error, mailings, millis, received, tasks, time};
 
 impl Store {
-    /// Applies the records that were written at or after `since`, and returns the mails that the database lacked.
-    /// Unless `adds_mails`, it only updates the mails that it has.
+    /// Applies the records that were written at or after `since`, either for the mails that the database lacks, or
+    /// for those that it has. Returns these mails, each with whether its record was applied.
     pub(super) async fn apply_records(
         &self,
         since: Timestamp,
         adds_mails: bool,
-    ) -> anyhow::Result<Vec<Exchange>> {
+    ) -> anyhow::Result<Vec<(Exchange, bool)>> {
         let select = async |names: Vec<String>| {
             let exchanges = names.iter().filter_map(|name| MailFile::Record.exchange_of(name)).collect();
             let mut exchanges = self.unsettled_among(exchanges).await?;
@@ -40,9 +40,9 @@ impl Store {
         let exchanges = Box::pin(self.files.list_where(MailFile::Record.directory(), &select)).await?;
         let applied = concurrently::try_map(&exchanges, |exchange| async move {
             let is_applied = Box::pin(self.apply_record(exchange, since)).await?;
-            anyhow::Ok((is_applied && adds_mails).then(|| exchange.clone()))
+            anyhow::Ok((exchange.clone(), is_applied))
         });
-        Ok(applied.await?.into_iter().flatten().collect())
+        applied.await
     }
 
     /// Returns `false` if the record is missing, damaged, or older than `since`.

@@ -13,6 +13,8 @@ use fairpost::{Address, Timestamp};
 use serde::Serialize;
 
 use super::acts::{self, Act, MailingRowId};
+use super::mails::MailRecord;
+use crate::model::custody::MailFile;
 use crate::model::{AddressOrDomain, Exchange, MailAction, Outage, domain};
 use crate::storage::store::closed_accounts::Tenure;
 use crate::storage::store::purge::{Occasion, keyed};
@@ -26,8 +28,8 @@ pub struct Recovery {
     pub repeated_acts: u64,
     /// Why each of the other acts could not be repeated.
     pub failed_acts: Vec<String>,
-    /// Files with customers' keys. The mails that were sealed with them or for them can't be followed or opened.
-    pub damaged_identities: Vec<String>,
+    /// Files with a mail's record or a customer's keys, without which mails can't be rebuilt, followed or opened.
+    pub damaged_records: Vec<String>,
     pub stale_credentials: Vec<StaleCredential>,
 }
 
@@ -40,7 +42,7 @@ pub struct StaleCredential {
 
 impl Recovery {
     pub fn is_complete(&self) -> bool {
-        self.failed_acts.is_empty() && self.damaged_identities.is_empty()
+        self.failed_acts.is_empty() && self.damaged_records.is_empty()
     }
 }
 
@@ -98,9 +100,17 @@ impl Store {
 
     /// Adds the identities and the mails that have a record from `since` on. Gateways may be running.
     pub(crate) async fn rebuild_mails(&self, since: Timestamp) -> anyhow::Result<Recovery> {
-        let damaged_identities = self.apply_identity_records(since).await?;
-        let rebuilt_mails = Box::pin(self.apply_records(since, true)).await?.len() as u64;
-        Ok(Recovery { rebuilt_mails, damaged_identities, ..Recovery::default() })
+        let mut damaged_records = self.apply_identity_records(since).await?;
+        let mut rebuilt_mails = 0;
+        for (exchange, is_applied) in Box::pin(self.apply_records(since, true)).await? {
+            let name = MailFile::Record.name(&exchange);
+            if is_applied {
+                rebuilt_mails += 1;
+            } else if self.read_json::<MailRecord>(&name).await?.is_none() {
+                damaged_records.push(name);
+            }
+        }
+        Ok(Recovery { rebuilt_mails, damaged_records, ..Recovery::default() })
     }
 
     /// Repeats an act that was taken at the time `at`.

@@ -273,7 +273,9 @@ async fn an_acceptance_before_the_click_stops_the_replacement() {
     let (portal, anna) = PortalGateway::with_anna().await;
     let (_, original, preview) = readdress_open_letter(&portal, &anna).await;
     portal.set_stage(&original, Stage::Accepted).await;
-    choose(&anna, &preview, "withdraw").await.expect_all(200, &["Nothing has been sent", "mail that you copied, and can read"]);
+    choose(&anna, &preview, "withdraw")
+        .await
+        .expect_all(200, &["Nothing has been sent", "mail that you copied, and can read"]);
     assert_eq!(portal.mails_of(ANNA).await.len(), 1);
     choose(&anna, &preview, "").await.mail_path();
 }
@@ -284,7 +286,10 @@ async fn an_original_that_was_accepted_during_editing_is_reported_and_can_be_rep
     let (path, original, preview) = readdress_open_letter(&portal, &anna).await;
     portal.set_stage(&original, Stage::Accepted).await;
     let preview = anna.get(&preview.path).await;
-    preview.expect_all(200, &[&format!("{BEN} has accepted the mail that you copied"), "This replaces the mail"]);
+    preview.expect_all(
+        200,
+        &[&format!("{BEN} has accepted the mail that you copied"), "This replaces the mail"],
+    );
     assert!(!preview.text.contains(" checked"));
     let copy_path = choose(&anna, &preview, "yes").await.mail_path();
     portal.set_stage(&portal.mail_at(&copy_path).await, Stage::Expired).await;
