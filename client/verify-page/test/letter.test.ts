@@ -242,7 +242,8 @@ test("remarks on characters that may look different", () => {
 test("remarks on plain text with columns, which older gateways did not keep", () => {
   const remarksOn = (text: string): string[] | undefined => read(part("text/plain", text)).sections[0]?.remarks;
   assert.deepEqual(["Rent\t900", "Rent  900", "Pay it.  Thanks"].map(remarksOn), [["columns"], ["columns"], []]);
-  const afterEmoji = (count: number): string[] | undefined => remarksOn(`${"\u{1f3e0}".repeat(count)}\t900`);
+  const afterEmoji = (count: number): string[] | undefined =>
+    read(part("text/plain; charset=utf-8", `${"\xf0\x9f\x8f\xa0".repeat(count)}\t900`)).sections[0]?.remarks;
   assert.deepEqual([200, 201].map(afterEmoji), [["columns"], []]);
 });
 
