@@ -38,7 +38,10 @@ export const HONEST_REGRESSIONS = [
   // Each amount stands beside its line of the cell before, which a phone must not wrap.
   "<table width=604><td width=500>1.00 2.00 3.00 4.00 5.00 6.00 7.00 8.00 9.00<br>10.00<td>20.00<br>30.00</table>",
   // Word wraps each table in a box of its own. The amounts in the second must stay under the headings in the first.
-  ["<td width=400>w1<td width=100>w2<td width=100>w3", "<td width=400>w4<td width=100>1234567890123.00<td width=100>2.00"]
+  [
+    "<td width=400>w1<td width=100>w2<td width=100>w3",
+    "<td width=400>w4<td width=100>1234567890123.00<td width=100>2.00",
+  ]
     .map((cells) => `<div align=center><table width=604>${cells}</table></div>`)
     .join(""),
   // On paper, a box within a line cannot break between its lines.
