@@ -217,10 +217,7 @@ fn render_aftermath(aftermath: &Aftermath) -> String {
             "These mails can't be rebuilt. The gateway tells each sender who is a customer:".to_owned(),
         );
         lines.extend(
-            aftermath
-                .lost_mails
-                .iter()
-                .map(|orphan| format!("    {:.16} {orphan}", orphan.exchange.as_str())),
+            aftermath.lost_mails.iter().map(|orphan| format!("    {:.16} {orphan}", orphan.exchange)),
         );
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
