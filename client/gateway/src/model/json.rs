@@ -29,8 +29,7 @@ pub(crate) struct MailObject {
     /// Why the mail is in that state, unless you or the recipient chose it. For a failed invitation: `address`,
     /// `mailbox_full`, `filter`, `size` or `provider`. Otherwise `link_disabled`, `provider_withdrew`, `undecidable`,
     /// `mailing_stopped`, `mailing_withdrawn`, `mailing_restored`, `never_invited` or `invitation_unconfirmed`.
-    /// Only `GET /v1/mails/{id}` has it.
-    /// Later versions may add causes.
+    /// Only `GET /v1/mails/{id}` has it. Later versions may add causes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, example = "mailbox_full")]
     cause: Option<&'static str>,

@@ -68,8 +68,8 @@ impl QueueGateway {
 
     /// The verdict on the last certificate that has been mailed to this sender.
     fn mailed_verdict(&mut self, sender: &str) -> Verdict {
-        let files = self.mails_for(sender).into_iter().flat_map(|mail| mail.files);
-        let (_, pdf) = files.filter(|(name, _)| name.ends_with("certificate.pdf")).last().unwrap();
+        let mut files = self.mails_for(sender).into_iter().flat_map(|mail| mail.files);
+        let (_, pdf) = files.rfind(|(name, _)| name.ends_with("certificate.pdf")).unwrap();
         verify::verify(&Proof::parse(&contents(&pdf).proof).unwrap(), &self.cluster.trust).unwrap().verdict
     }
 }

@@ -23,7 +23,9 @@ async fn fields_become_a_sealed_mail() {
     let fields = ["stage", "from", "to", "subject", "protocol"].map(|field| response.text(field));
     assert_eq!(fields, ["sealed", "anna@example.org", "ben@example.net", "Notice", "CMP1"]);
     let location = response.header("location").unwrap();
-    assert_eq!(api.get(location).await.json(), response.json());
+    let mut with_status = response.json();
+    with_status["state"] = json!("sealed");
+    assert_eq!(api.get(location).await.json(), with_status);
     let sealed = api.get(&format!("{location}/sealed")).await;
     let sealed = SealedMail::read(sealed.body.as_slice()).unwrap();
     assert_eq!(sealed.terms().exchange().to_string(), response.text("exchange"));

@@ -114,7 +114,9 @@ impl Candidates {
                 && has_digits(column)
                 && (!has_mobiles || has_number(column, "+"))
         };
-        let phones = columns_where(&|column| has_number(column, "") || is_mobile(column) || is_phone(column));
+        // A reference such as 0041234567 looks like an international number.
+        let has_numbers = |column| has_number(column, "") && !has_heading(column, REFERENCE_HEADINGS);
+        let phones = columns_where(&|column| has_numbers(column) || is_mobile(column) || is_phone(column));
         Self { addresses, phones }
     }
 }

@@ -165,6 +165,12 @@ fn no_guess_decides_between_two_addresses() {
 }
 
 #[test]
+fn a_reference_is_not_taken_for_a_phone_number() {
+    let plan = plan("E-mail;Reference\na@example.net;0041795551020", &[]).unwrap();
+    assert_eq!(plan.rows[0].content.reference, "0041795551020");
+}
+
+#[test]
 fn no_guess_decides_between_two_numbers() {
     for (headings, number, is_ambiguous) in [
         ("Caretaker;Tenant phone", "079 555 10 20", true),
