@@ -24,7 +24,7 @@ pub(super) const LOAD_NOTE_FIELDS: [(&str, &str); 4] = [
     ("table_hidden_rows", "mailing-hidden-rows"),
     ("table_hidden_columns", "mailing-hidden-columns"),
 ];
-/// The hidden field with the loaded text's digest. The notes apply only while the table is unchanged.
+/// The hidden field with the loaded text's digest. What was left out applies only to that text.
 pub(super) const DIGEST_FIELD: &str = "table_digest";
 /// Half of a form's limit, so that the draft can still be saved with its message.
 const MAX_TEXT_BYTES: usize = 1_000_000;
@@ -56,8 +56,9 @@ fn table_digest(fields: &Fields) -> String {
 
 pub(super) fn render_notes(user: &User, fields: &Fields) -> Html {
     let is_as_loaded = fields.get(DIGEST_FIELD) == table_digest(fields);
-    let notes =
-        LOAD_NOTE_FIELDS.into_iter().filter(|(name, _)| is_as_loaded && fields.non_empty(name).is_some());
+    let notes = LOAD_NOTE_FIELDS.into_iter().filter(|(name, _)| {
+        (is_as_loaded || !name.starts_with("table_hidden")) && fields.non_empty(name).is_some()
+    });
     let sentences: Vec<_> =
         notes.map(|(name, id)| user.translate_with(id, "value", fields.get(name))).collect();
     html! { @if !sentences.is_empty() { p.note role="status" { (sentences.join(" ")) } } }
