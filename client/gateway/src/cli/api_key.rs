@@ -150,8 +150,8 @@ impl Remove {
                     format!("there is no key {:?}: `fairpost-gateway api-key list` lists all keys", self.id)
                 })?;
             Action::new("api-key remove", &key.id).related(&key.owner).record(&database).await?;
+            database.add_act(&Act::RemoveApiKey { id: key.id.clone() }).await?;
             database.remove_api_key(&key.id).await?;
-            database.add_act(&Act::RemoveApiKey { id: key.id }).await?;
             save_acts(&config, database.clone()).await;
             webhook::list(&database, Some(&key.owner)).await
         }))?;

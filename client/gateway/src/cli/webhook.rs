@@ -60,8 +60,8 @@ impl Subcommands {
                         format!("there is no webhook {id:?}: `fairpost-gateway webhook list` lists all")
                     })?;
                     Action::new("webhook remove", &id).related(&webhook.owner).record(&database).await?;
+                    database.add_act(&Act::RemoveWebhook { id: id.clone() }).await?;
                     database.remove_webhook(&id).await?;
-                    database.add_act(&Act::RemoveWebhook { id }).await?;
                     save_acts(&config, database).await;
                     Ok(())
                 }

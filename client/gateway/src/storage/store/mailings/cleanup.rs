@@ -5,9 +5,9 @@ use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use crate::common::concurrently;
-use crate::model::{AddressOrDomain, MailingId};
+use crate::model::{AddressOrDomain, Exchange, ExchangeAction, MailingId};
 use crate::storage::store::portal_drafts::draft_file_name;
-use crate::storage::store::purge::all_keyed;
+use crate::storage::store::purge::{all_keyed, keyed};
 use crate::storage::store::{Result, Store, millis};
 
 /// Deletes the row of the mail `$1`, and makes its mailing's cleanup due. One with a letter has a due time already.
@@ -85,11 +85,25 @@ impl Store {
             self.remove_draft_files_by("draft", id.as_str()).await?;
             self.execute_queries(all_keyed([DELETE_MAILING, DELETE_UNSENT_ROWS], &id)).await?;
         }
+        // The records that a restore reads name the author too.
+        let select_authored = "SELECT id FROM mailings WHERE lower(author) = $1";
+        let authored = self.database.fetch_all(keyed(select_authored, &lowercase_address)).await?;
         let updates = [
             "UPDATE mailings SET author = '', letter = NULL WHERE lower(author) = $1",
             "UPDATE mailings SET stopped_by = '' WHERE lower(stopped_by) = $1",
         ];
-        Ok(self.execute_queries(all_keyed(updates, &lowercase_address)).await?)
+        self.execute_queries(all_keyed(updates, &lowercase_address)).await?;
+        for row in authored {
+            let id: MailingId = row.try_get("id")?;
+            self.remove_draft_files_by("id", id.as_str()).await?;
+            let select_mails =
+                "SELECT m.exchange FROM mailing_rows r JOIN mails m ON m.id = r.mail WHERE r.mailing = $1";
+            for mail in self.database.fetch_all(keyed(select_mails, &id)).await? {
+                let exchange: Exchange = mail.try_get("exchange")?;
+                self.add_task_at(ExchangeAction::Record.on(&exchange), fairpost::now()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Adds the missing and damaged files of mailings that can still be sent.

@@ -217,6 +217,18 @@ async fn erasing_the_author_holds_signed_letters() {
     assert!(matches!(invite(&portal.gateway, &mail).await.unwrap(), TaskOutcome::Again(_)));
 }
 
+#[tokio::test]
+async fn erasing_the_author_rewrites_the_records_of_her_letters() {
+    let portal = PortalGateway::new().await;
+    let path = start(&portal.log_in(CLERK).await, &[BEN], &[("from", PARTNER)]).await;
+    let (mail, store) = (send(&portal.gateway, &path, [1]).await.remove(0), &portal.gateway.store);
+    let task = crate::model::ExchangeAction::Record.on(&mail.exchange);
+    store.complete(&task, &TaskOutcome::Done).await.unwrap();
+    assert!(!store.has_task(&task).await.unwrap());
+    store.erase(&address(CLERK)).await.unwrap();
+    assert!(store.has_task(&task).await.unwrap());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_holds_signed_letters() {
     let mut portal = PortalGateway::new().await;
