@@ -221,6 +221,11 @@ async fn an_outsiders_mails_are_found_in_both_directions() {
     // Only the register has the mail once its content is deleted.
     for days in [0, 200] {
         firms.clean_up_after(days).await;
-        assert_eq!(store.exchanges_from_or_to(&eve, 9).await.unwrap(), [to_eve.clone(), from_eve.clone()]);
+        // Mails of the same second come in the order of their IDs.
+        let exchanges = store.exchanges_from_or_to(&eve, 9).await.unwrap();
+        assert!(
+            exchanges.len() == 2 && exchanges.contains(&to_eve) && exchanges.contains(&from_eve),
+            "{exchanges:?}"
+        );
     }
 }

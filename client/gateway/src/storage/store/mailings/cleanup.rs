@@ -5,10 +5,10 @@ use sqlx::AssertSqlSafe;
 use sqlx::Row as _;
 
 use crate::common::concurrently;
-use crate::model::{AddressOrDomain, Exchange, ExchangeAction, MailingId};
+use crate::model::{AddressOrDomain, MailingId};
 use crate::storage::store::portal_drafts::draft_file_name;
 use crate::storage::store::purge::{all_keyed, keyed};
-use crate::storage::store::{Result, Store, millis};
+use crate::storage::store::{Result, Store, millis, tasks};
 
 /// Deletes the row of the mail `$1`, and makes its mailing's cleanup due. One with a letter has a due time already.
 pub(in crate::storage::store) const DELETE_ROW: [&str; 2] = [
@@ -96,12 +96,13 @@ impl Store {
         for row in authored {
             let id: MailingId = row.try_get("id")?;
             self.remove_draft_files_by("id", id.as_str()).await?;
-            let select_mails =
-                "SELECT m.exchange FROM mailing_rows r JOIN mails m ON m.id = r.mail WHERE r.mailing = $1";
-            for mail in self.database.fetch_all(keyed(select_mails, &id)).await? {
-                let exchange: Exchange = mail.try_get("exchange")?;
-                self.add_task_at(ExchangeAction::Record.on(&exchange), fairpost::now()).await?;
+            let select_mails = "SELECT mail FROM mailing_rows WHERE mailing = $1 AND mail IS NOT NULL";
+            let rows = self.database.fetch_all(keyed(select_mails, &id)).await?;
+            let mut transaction = self.database.begin().await?;
+            for row in rows {
+                tasks::schedule_record_of_mail(&mut transaction, &row.try_get("mail")?).await?;
             }
+            transaction.commit().await?;
         }
         Ok(())
     }

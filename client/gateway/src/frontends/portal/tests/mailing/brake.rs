@@ -223,7 +223,7 @@ async fn erasing_the_author_rewrites_the_records_of_her_letters() {
     let path = start(&portal.log_in(CLERK).await, &[BEN], &[("from", PARTNER)]).await;
     let (mail, store) = (send(&portal.gateway, &path, [1]).await.remove(0), &portal.gateway.store);
     let task = crate::model::ExchangeAction::Record.on(&mail.exchange);
-    store.complete(&task, &TaskOutcome::Done).await.unwrap();
+    store.execute_sql("DELETE FROM tasks WHERE name LIKE 'record:%'").await;
     assert!(!store.has_task(&task).await.unwrap());
     store.erase(&address(CLERK)).await.unwrap();
     assert!(store.has_task(&task).await.unwrap());
