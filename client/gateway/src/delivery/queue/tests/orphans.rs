@@ -113,7 +113,7 @@ async fn files_without_a_row_last_as_long_as_their_mail_could() {
         }
         let end = mail.expires.plus(crate::model::retention::days(days));
         queue.clean_up_at(Timestamp::from_millis(end.millis() - 86_400_000).unwrap()).await;
-        assert_eq!(queue.orphaned_exchanges().await, [exchange]);
+        assert_eq!(queue.orphaned_exchanges().await, [exchange], "kept for {days} days");
         queue.clean_up_at(end.plus(crate::model::retention::days(1))).await;
         assert_eq!(queue.orphaned_exchanges().await, []);
     }
