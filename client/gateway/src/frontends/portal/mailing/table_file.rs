@@ -7,13 +7,13 @@ use encoding_rs::UTF_8;
 use fairpost_common::text::sanitized_line;
 use maud::{Html, html};
 use multer::Field;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::table::{MAX_COLUMNS, column_name};
 use super::workbook::{self, VisibleCells};
 use super::workbook_limits::{MAX_FILE_BYTES, MAX_UNPACKED_BYTES, Refusal};
-use crate::frontends::portal::session;
 use crate::frontends::portal::visit::{Failure, User};
 use crate::storage::store::portal_drafts::Fields;
 
@@ -51,7 +51,7 @@ pub(super) fn is_spreadsheet(name: &str) -> bool {
 
 /// Ignores white space, since a browser changes line ends.
 fn table_digest(fields: &Fields) -> String {
-    session::digest(&[&fields.get("table").split_whitespace().collect::<String>()])
+    hex::encode(Sha256::digest(fields.get("table").split_whitespace().collect::<String>()))
 }
 
 pub(super) fn render_notes(user: &User, fields: &Fields) -> Html {
