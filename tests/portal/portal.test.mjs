@@ -289,7 +289,7 @@ await test("a declined mail comes first in the list", async () => {
   await anna.goto("/");
   await inspect(anna, "list", "Needs attention");
   const statuses = await anna.locator(".badge").allTextContents();
-  assert.deepEqual([statuses[0], statuses.length], ["Declined", 4]);
+  assert.deepEqual([statuses[0], statuses.length], ["Declined", 6]);
   await follow(anna, "Service charge");
   await inspect(anna, "mail-declined", "Mark as handled");
   await anna.goto("/?since=soon&lang=de");
