@@ -22,7 +22,11 @@ async fn fake_queue(gateway: Arc<Gateway>) {
     loop {
         let now = fairpost::now();
         for leased in gateway.store.take_tasks(now, 10).await.unwrap() {
-            let mail = gateway.store.expect_mail(leased.task.mail().unwrap()).await;
+            let Some(id) = leased.task.mail() else {
+                gateway.store.complete(&leased.task, &TaskOutcome::Done).await.unwrap();
+                continue;
+            };
+            let mail = gateway.store.expect_mail(id).await;
             let reached = |stage| TaskOutcome::Reached { stage, at: Some(now) };
             let outcome = match &leased.task {
                 Task::Mail(_, MailAction::Deliver) => TaskOutcome::Reached { stage: Stage::Sent, at: None },

@@ -56,6 +56,8 @@ async fn evidence_is_kept_alike_in_both_databases() {
         };
         assert_eq!(store.mails_of(&owner, &filter, None, 9).await.unwrap().len(), 1);
 
+        // A notification that has not left would keep the content for another year.
+        store.execute_sql("DELETE FROM tasks").await;
         store.archive(&mail.exchange).await;
         assert!(store.expect_mail(&mail.id).await.is_archived);
         assert!(store.mails_of(&owner, &filter, None, 9).await.unwrap().is_empty());
