@@ -267,7 +267,7 @@ await test("filed evidence proves each letter without the gateway", async () => 
   await shows(anna, `First sent to ${bouncing[0].address}`);
   await anna.goto(original);
   await inspect(anna, "mail-replaced", "Sent again to ola@example.net");
-  const [, copy] = (await anna.textContent(".note")).match(/number (\w+) \(Accepted/);
+  const [, copy] = (await anna.textContent("body")).match(/number (\w+) \(Accepted/);
   await anna.goto(mailing);
   const filed = await unpack("Certificates (ZIP)", "filed");
   assert.match(filed.find((path) => path.includes(copy)), /_certificate-/);
